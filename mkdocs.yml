@@ -59,6 +59,7 @@ nav:
       - reference/balsadm.md
       - reference/cluster-file.md
       - reference/situations.md
+      - reference/situation-table.md
       - reference/repairs.md
       - reference/health.md
       - reference/operations.md

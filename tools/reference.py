@@ -15,6 +15,7 @@ from balsad.balsadm.cli.help import flag_row, grouped, own_flags, path_of, usage
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.commands.flags import common_flags
 from balsad.balsadm.config import keys as config_keys
+from balsad.balsadm.survey.situations import RULES
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
 from balsad.server.config.help import FLAGS_HELP
@@ -32,6 +33,7 @@ def pages() -> dict[Path, str]:
         "balsadm": _commands,
         "cluster-file": _cluster_file,
         "server-flags": _server_flags,
+        "situation-table": _situations,
         "metrics": _metrics,
         "exit-codes": _exit_codes,
     }
@@ -161,6 +163,19 @@ def _server_metrics() -> Iterator[tuple[str, str]]:
             match node:
                 case ast.Call(args=[ast.Constant(str(name)), description, *_]) if name.startswith("balsad_"):
                     yield name, ast.literal_eval(description)
+
+
+def _situations() -> Iterator[str]:
+    yield "# Table of situations"
+    yield (
+        "The first rule that matches the [survey](situations.md) is the way out. Its ID is `facts.situation.id` of a "
+        "finding, and `result.situation` of `recover`."
+    )
+    for stage, rules in RULES.items():
+        yield f"## {stage.value}"
+        yield _table(
+            ("ID", "Situation", "Way out"), (("`, `".join(rule.ids), rule.when, rule.way_out) for rule in rules)
+        )
 
 
 def _exit_codes() -> Iterator[str]:

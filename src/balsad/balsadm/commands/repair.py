@@ -35,7 +35,12 @@ def commands() -> list[Command]:
             *repeated("ca-key"),
             *change_flags(),
             changes=True,
-            result={"situation": str, "plan": [str], "steps": [{"command": str, "code": int, "result": {}}]},
+            result={
+                "situation": str,
+                "plan": [str],
+                "steps": [{"command": str, "code": int, "result": {}}],
+                "copies": [{"name": str, "kind": str, "revision": int, "is_damaged": bool}],
+            },
             commands=_recover(),
         ),
         Subcommand(

@@ -31,7 +31,7 @@ from balsad.balsadm.doctor.checks import (
     needs,
 )
 from balsad.balsadm.doctor.gather import Gatherer
-from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.cluster_survey import Depth, has_backups, take_survey
 from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
@@ -78,11 +78,17 @@ def examine(
 
         facts = with_sample(sources, survey, uses_ssh=inspects_hosts, ids=ids)
     facts = gather(sources, facts, needs(ids), ids, root, uses_ssh=inspects_hosts)
+    if CERTIFICATES in needs(ids) and depth.is_thorough:
+        from balsad.balsadm.doctor.hosts import with_stored_certificates
+
+        facts = with_stored_certificates(facts, survey.visits)
     if checks_hosts:
         from balsad.balsadm.doctor.hosts import with_host_findings
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
-    return Report(facts, survey.members, diagnose(facts, ids), survey.failure, survey.visits)
+    findings = diagnose(facts, ids)
+    facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))
+    return Report(facts, survey.members, findings, survey.failure, survey.visits)
 
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
@@ -182,14 +188,15 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     from balsad.balsadm.doctor.gather import BACKUPS_READ
 
     connection = sources.session.connection
-    if connection.cluster is None:
+    if not has_backups(sources):
         gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
         return
     revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
     if gatherer.facts.sample is not None and gatherer.facts.has_quorum:
         # A backup that was taken during the sample would seem to be ahead of the cluster.
         revision = max(revision, cluster_revision(sources.session))
-    gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
+    if connection.cluster is not None:
+        gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
     if (second := sources.backups.for_copy()) is not None:
         gatherer.facts = _with_copy(sources, gatherer.facts, second, revision)
     archive = sources.backups.recent_archive(patient=False)

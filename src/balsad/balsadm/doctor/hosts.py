@@ -15,10 +15,11 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
+from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.evidence import HostAccess
-from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread
+from balsad.balsadm.survey.facts import CertificateFacts, Facts, MemberFacts, Unread
 from balsad.balsadm.survey.host_evidence import Visit
 
 
@@ -53,6 +54,19 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output
         host_findings=findings,
         unread=tuple(item for item in unread if (item.source, item.about) not in blocked),
     )
+
+
+def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+    """A member that does not run presents no certificate, so its files are read."""
+    stopped = [item for item in facts.members if item.host.access is HostAccess.EXAMINED and not item.host.is_running]
+    with without_prompts():
+        times = on_all(stopped, lambda member: expired_at(visits[member.name].installation))
+    expired = (
+        CertificateFacts(about=member.name, expires_at=time)
+        for member, time in zip(stopped, times, strict=True)
+        if time is not None
+    )
+    return replace(facts, certificates=(*facts.certificates, *expired))
 
 
 def _is_experiment(installation: Installation) -> bool:

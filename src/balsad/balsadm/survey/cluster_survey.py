@@ -4,6 +4,7 @@
     API       each member is probed at its own address
     rivals    servers of another cluster or history at the endpoints and at former addresses
     hosts     visited all at once and under one deadline: only if the API shows a problem, or if `Depth` asks for it
+    copies    of the data, wherever they are: only in a thorough survey
 
 A cluster that is down is a result, not an error. `situations.py` decides what the result means.
 """
@@ -54,6 +55,25 @@ class Sources(Protocol):
     def backups(self) -> BackupSettings: ...
 
 
+@dataclass(frozen=True, slots=True)
+class PlainSources:
+    """For a planner. Its backups are those of the cluster file."""
+
+    session: ClusterSession
+    output: Output
+
+    @property
+    def backups(self) -> BackupSettings:
+        from balsad.balsadm.backup.settings import BackupSettings
+
+        return BackupSettings(self.session, {})
+
+
+def has_backups(sources: Sources) -> bool:
+    """Whether the cluster file or --target says where they would be."""
+    return sources.session.connection.cluster is not None or bool(sources.backups.overrides.get("target"))
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Depth:
     """How much a survey may do. By default it contacts only the members' API and this machine."""
@@ -96,13 +116,23 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         return ClusterSurvey(_facts_of(sources, members, depth), members)
     if is_serving and session.connection.cluster is None and not (depth.expects_ssh or _has_shrunk(session, members)):
         depth = replace(depth, uses_ssh=False)
+    if is_serving and len(members) > 2:  # nothing suggests a fault, so no host is worth a password
+        depth = replace(depth, may_prompt=False)
     with visiting_hosts(depth) as renew_deadline:
         if failure is not None and failure.id in _NO_MEMBER_LIST:
             members, failure = _probe_known(sources, find_members(sources, depth), failure)
         facts = _facts_of(sources, members, depth)
         renew_deadline()
         visits = _visit_hosts(sources, facts, members, depth)
-    return ClusterSurvey(_with_visits(facts, visits), members, failure, visits)
+    facts = _with_visits(facts, visits)
+    if depth.is_thorough and facts.members and facts.repair is None:
+        from balsad.balsadm.hosts.inspection import surveying_once
+        from balsad.balsadm.survey.copies.comparison import with_copies
+
+        # A lead may be a host that was replaced years ago.
+        with visiting_hosts(replace(depth, may_prompt=False)), surveying_once():
+            facts = with_copies(sources, facts, visits)
+    return ClusterSurvey(facts, members, failure, visits)
 
 
 def _has_shrunk(session: ClusterSession, members: Sequence[MemberStatus]) -> bool:
@@ -157,7 +187,7 @@ def find_members(sources: Sources, depth: Depth) -> Membership:
     with suppress(Problem, OSError):
         roster = take_roster(session, ClusterClient(session.client, session.loop, session), depth.skipped)
         if roster.membership.members:
-            return roster.membership
+            return replace(roster.membership, members=(*roster.membership.members, *roster.unstarted))
     return recorded if recorded.members else Membership(members=tuple(configured_members(session)))
 
 
@@ -179,7 +209,7 @@ def _probe_known(sources: Sources, known: Membership, failure: Problem) -> tuple
         with suppress(Problem):
             return session.probe(), None
     for member in members:
-        if member.health is Health.UNSTARTED:  # it has a name, and only its client URL is unknown
+        if member.health is Health.UNSTARTED and member.member.name:  # only its client URL is unknown
             member.health = Health.DOWN
     return members, failure
 
@@ -319,6 +349,8 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
         settings = session.connection.host_settings(name)
         if new_address := depth.new_addresses.get(name, ""):
             settings["ssh"] = new_address if "@" in new_address else ssh_to(new_address)
+        elif "ssh" not in settings and len(facts.members) == 1 and facts.rivals and member.responds:
+            settings["endpoints"] = member.endpoint  # its peer URL may be the default, and the others lead to rivals
         found = examiner.visit(replace(member, name=name), settings, has_new_address=bool(new_address))
         runs = found.evidence.is_running or member.health is Health.HUNG or member.health.is_running
         return replace(found, start=found.start or start_of(found.installation, settings, runs=runs))

@@ -1,10 +1,14 @@
-"""What a member's host shows about it, as plain values. `survey.py` gathers them, and `situations.py` decides."""
+"""What a member's host shows about it, as plain values. `host_evidence.py` gathers them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from balsad.balsadm.survey.data.positions import DataPosition
 
 
 class HostAccess(StrEnum):
@@ -64,9 +68,9 @@ class HostEvidence:
     data: DataState = DataState.UNKNOWN
     data_dir: str = ""
     other_data_dir: str = ""
-    """A directory nearby that has a member's data, if its own has none, or has later revisions of a serving member."""
-    other_revision: int = 0
-    """Of that directory, only for a serving member."""
+    """A directory nearby that has a member's data, if its own has none."""
+    position: DataPosition | None = None
+    """What its files show, if they were read."""
     installed_name: str = ""
     """The name in its settings. The member list has it only once the member has joined."""
     revision: int = 0
@@ -86,8 +90,8 @@ class HostEvidence:
     """Whether its next start would remove all other members."""
     deleted_path: str = ""
     """The db file or the log of a serving member, if that was deleted since its start."""
-    recreation: str = ""
-    """The balsadm command that recreates it."""
+    full_disk: Obstacle | None = None
+    """Of a serving member, which exits when one of its files must grow."""
     logs_rejection: bool = False
     """Whether its log says that a peer's certificate is from an unknown CA."""
     has_bad_certificate: bool = False
@@ -109,3 +113,5 @@ class Rival:
     revision: int
     is_member: bool = False
     """Whether it also follows this cluster's leader."""
+    is_apart: bool = False
+    """Whether only the settings on the hosts connect it with this cluster's members."""

@@ -11,6 +11,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
+from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.evidence import HostEvidence, Rival
 
 if TYPE_CHECKING:
@@ -197,6 +198,12 @@ class Facts:
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
     rivals: tuple[Rival, ...] = ()
+    copies: tuple[DataCopy, ...] = ()
+    are_copies_read: bool = False
+    installed: tuple[KnownMember, ...] = ()
+    """The servers that are set up for this cluster at peer URLs that its member list lacks."""
+    has_errors: bool = False
+    """Whether a check has found an error."""
     local_obstacle: str = ""
     """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
     removed_here: KnownMember | None = None
@@ -248,7 +255,8 @@ class Facts:
     @property
     def restorable_revision(self) -> int:
         """What `restore latest` would yield; 0 without a backup."""
-        return 0 if self.backup_health is None else self.backup_health.latest_revision
+        is_foreign = any(finding.id == "backups-of-other-cluster" for finding in self.backup_findings)
+        return 0 if self.backup_health is None or is_foreign else self.backup_health.latest_revision
 
     @property
     def divergent(self) -> dict[str, Divergence]:

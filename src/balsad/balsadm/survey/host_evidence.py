@@ -33,7 +33,6 @@ from balsad.balsadm.survey.data.positions import read_positions
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.survey.facts import MemberFacts
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
-from balsad.balsadm.survey.nearby_data import data_nearby, data_without_settings, with_later_data
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
 
@@ -103,7 +102,9 @@ class HostExaminer:
                 evidence = replace(evidence, obstacle=self._other_peer_url(member, host))
             elif evidence.access is HostAccess.BLANK or installation.problem.id == "data-of-others":
                 is_down = member.health in (Health.STOPPED, Health.DOWN)
-                evidence = replace(evidence, obstacle=data_without_settings(member, host) if is_down else None)
+                evidence = replace(
+                    evidence, obstacle=obstacles.data_without_settings(member, host) if is_down else None
+                )
             return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
         evidence = HostEvidence(access=HostAccess.EXAMINED, host=host.place, is_pod=bool(host.pod))
         evidence = replace(evidence, data_dir=host.data_dir, obstacle=obstacles.unmounted(installation))
@@ -111,7 +112,8 @@ class HostExaminer:
         evidence = replace(evidence, installed_name="" if installation.server is None else installation.server.name)
         if diagnosis is None:
             if self.reads_data and not host.pod and installation.server is not None:
-                evidence = _with_deleted_files(with_later_data(evidence, member, host), installation)
+                evidence = _with_deleted_files(evidence, installation)
+                evidence = replace(evidence, full_disk=obstacles.full_disk(host, is_serving=True))
             return Visit(evidence=replace(evidence, is_running=True), installation=installation)
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
@@ -160,6 +162,7 @@ class HostExaminer:
                 found = self._read_files(evidence, member, host)
                 is_foreign = found.data is DataState.OUTDATED  # files that are being written may only seem damaged
                 evidence = found if is_foreign else replace(evidence, revision=found.revision, log_end=found.log_end)
+                evidence = replace(evidence, position=found.position)
         if host.pod:  # its files and its network are not reached without starting a helper
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
@@ -185,7 +188,7 @@ class HostExaminer:
         if not host.pod:
             evidence = self._read_files(evidence, member, host)
             if evidence.data in (DataState.MISSING, DataState.DAMAGED) and not evidence.revision:
-                evidence = replace(evidence, other_data_dir=data_nearby(host))
+                evidence = replace(evidence, other_data_dir=obstacles.data_nearby(host))
         if evidence.data in (DataState.PRESENT, DataState.UNKNOWN) and message in _OF_DAMAGE | _OF_OUTDATED_DATA:
             data = DataState.DAMAGED if message in _OF_DAMAGE else DataState.OUTDATED
             return replace(evidence, data=data, reason=self.texts(f"means.{message}"))
@@ -202,7 +205,7 @@ class HostExaminer:
             return replace(self, reads_data=False)._read_files(evidence, member, host)
         evidence = replace(evidence, revision=position.db_revision, log_end=(position.term, position.index))
         own = [known for known in position.members if known.id == f"{position.member_id:x}"]
-        evidence = replace(evidence, has_served=any(known.client_urls for known in own))
+        evidence = replace(evidence, position=position, has_served=any(known.client_urls for known in own))
         if not position.fingerprint:
             return replace(evidence, data=DataState.MISSING)
         if position.reason or position.db_reason or not position.db_revision:
@@ -269,7 +272,7 @@ def _with_deleted_files(evidence: HostEvidence, installation: Installation) -> H
     except Problem as problem:
         if problem.id != "files-deleted":
             raise
-        return replace(evidence, deleted_path=str(problem.facts["path"]), recreation=str(problem.facts["command"]))
+        return replace(evidence, deleted_path=str(problem.facts["path"]))
     return evidence
 
 

@@ -4,27 +4,35 @@ from __future__ import annotations
 
 import ipaddress
 import itertools
+import posixpath
 import re
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files
+from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories, usual_data_dirs
+from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.processes import count_sockets
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.survey.data.positions import stored_members
+from balsad.balsadm.survey.data.remote_db import read_db
 from balsad.balsadm.survey.evidence import Obstacle
 from balsad.balsadm.survey.facts import MemberFacts
 
 _FULL_BYTES: Final = 1 << 20
+_GROWTH_BYTES: Final = 16 << 20
+"""The step by which a db file grows."""
 _WAL_SEGMENT_BYTES: Final = 64_000_000
 """etcd preallocates one, so it can fail for lack of space while less than this is free."""
 _RESERVED_FILES: Final = 150
@@ -60,10 +68,11 @@ def unmounted(installation: Installation) -> Obstacle | None:
     return Obstacle(id="unmounted-running", command=command, facts=facts)
 
 
-def full_disk(host: MemberHost, *, is_logged: bool) -> Obstacle | None:
+def full_disk(host: MemberHost, *, is_logged: bool = False, is_serving: bool = False) -> Obstacle | None:
+    needed_bytes = _GROWTH_BYTES if is_serving else _FULL_BYTES
     for path in filter(None, (host.data_dir, host.wal_dir)):
         free = free_bytes(machine_of(host), path)
-        if free is not None and free < (2 * _WAL_SEGMENT_BYTES if is_logged else _FULL_BYTES):
+        if free is not None and free < (2 * _WAL_SEGMENT_BYTES if is_logged else needed_bytes):
             command = host.command_from_here(command_line("df", "-h", path))
             return Obstacle(id="disk-full", command=command, facts={"path": path, "free": humanize_bytes(free)})
     return None
@@ -165,3 +174,34 @@ def _port(url: str) -> int:
 
 def _is_loopback_only(url: str) -> bool:
     return hostname_of(url) not in ("0.0.0.0", "::", "") and is_loopback(hostname_of(url))
+
+
+def data_nearby(host: MemberHost) -> str:
+    """Another data directory where an edited `data-dir` setting, or that of a package, would have left it.
+
+    Raises Problem.
+    """
+    own = host.data_dir.rstrip("/")
+    places = [posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
+    logs = [f"{place}/member/wal" for place in dict.fromkeys(places) if place != own]
+    return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
+
+
+def data_without_settings(member: MemberFacts, host: MemberHost) -> Obstacle | None:
+    """On a host where no server has the member's settings. Raises Problem."""
+    for path in usual_data_dirs(machine_of(host)):
+        if _is_data_of(member, host, path):
+            facts = {"path": path, "member": member.name, "url": ",".join(member.peer_urls)}
+            command = host.command_from_here(command_line("systemctl", "cat", host.service))
+            return Obstacle(id="settings-lost", command=command, facts=facts)
+    return None
+
+
+def _is_data_of(member: MemberFacts, host: MemberHost, path: str) -> bool:
+    """A host may have other members too. A new cluster at the same peer URL gives the member another ID."""
+    owner_id = member_id_in_wal(machine_of(host), EtcdServer(name="", endpoints=(), data_dir=path))
+    if owner_id in ("", member.id):
+        return bool(owner_id)
+    listed = read_db(replace(host, data_dir=path), stored_members)
+    owners = [known for known in listed.members if known.id == owner_id] if listed else []
+    return any(not set(owner.peer_urls).isdisjoint(member.peer_urls) for owner in owners)

@@ -12,7 +12,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.evidence import Rival
 from balsad.balsadm.survey.facts import Facts, Unread, address
-from balsad.client.messages import MemberListResponse, StatusResponse
+from balsad.client.messages import Member, MemberListResponse, StatusResponse
 from balsad.errors import RequestError
 
 _CONNECT_S: Final = 1.5
@@ -26,13 +26,17 @@ class _Response:
     listed: MemberListResponse
 
 
-def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool) -> Facts:
-    """Adds the rivals, the cluster IDs at unexplained endpoints, and the endpoints that do not respond."""
+def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()) -> Facts:
+    """Adds the rivals, the cluster IDs at unexplained endpoints, and the endpoints that do not respond.
+
+    `related` are the endpoints of servers whose settings or files name this cluster's members.
+    """
     advertised = {address(url) for member in facts.members for url in member.client_urls}
     unexplained = [url for url in facts.endpoints if address(url) not in advertised]
     leaders = [member.endpoint for member in facts.members if member.role == "leader"]
     suspects = [member.endpoint for member in facts.members if member.health is Health.FOREIGN]
     former = [url for url in _former_endpoints(session) if address(url) not in advertised] if asks_former else []
+    former += [url for url in related if address(url) not in advertised]
     urls = list(dict.fromkeys([*unexplained, *suspects, *former, *(leaders if len(leaders) > 1 else ())]))
     if not urls:
         return facts
@@ -53,7 +57,8 @@ def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool) -> 
         for url in unexplained
         if isinstance(result := results[url], str) and session.connection.detected is None
     ]
-    rivals = {rival.name: rival for response in responses if (rival := _as_rival(response, facts))}
+    rivals = {rival.name: rival for response in responses if (rival := _as_rival(response, facts, related))}
+    rivals |= {rival.name: rival for rival in facts.rivals}
     taken = {rival.endpoint for rival in rivals.values()}
     others = [response for response in responses if response.endpoint in unexplained and response.endpoint not in taken]
     return replace(
@@ -97,7 +102,7 @@ def _former_endpoints(session: ClusterSession) -> list[str]:
     return [*recorded, *(detected.initial_endpoints if detected else ())]
 
 
-def _as_rival(response: _Response, facts: Facts) -> Rival | None:
+def _as_rival(response: _Response, facts: Facts, related: Sequence[str]) -> Rival | None:
     """--force-new-cluster keeps the cluster ID. Such a server has a leader, and a member list of its own."""
     header, members = response.status.header, response.listed.members
     cluster_id = f"{header.cluster_id:x}"
@@ -108,8 +113,20 @@ def _as_rival(response: _Response, facts: Facts) -> Rival | None:
     peer_urls = {url for member in facts.members for url in member.peer_urls}
     at_address = [member.name for member in facts.members if member.endpoint == response.endpoint]
     is_related = bool(at_address) or any(url in peer_urls for member in members for url in member.peerURLs)
-    if header.revision <= 1 or not is_related or (cluster_id in own_ids and not has_split):
+    own = next((member for member in members if header.member_id == member.ID), Member())
+    # A restore without --initial-cluster gives every host the same IDs. Each then publishes its own client URL.
+    is_twin = len(members) == 1 and any(
+        member.is_alive and member.id == f"{own.ID:x}" and set(member.client_urls).isdisjoint(own.clientURLs)
+        for member in facts.members
+    )
+    if header.revision <= 1 or not (is_related or response.endpoint in related):
         return None
-    own_name = next((member.name for member in members if header.member_id == member.ID), response.endpoint)
-    name = next(iter(at_address), own_name)
-    return Rival(name=name, endpoint=response.endpoint, cluster_id=cluster_id, revision=header.revision)
+    if cluster_id in own_ids and not (has_split or is_twin):
+        return None
+    return Rival(
+        name=next(iter(at_address), own.name or response.endpoint),
+        endpoint=response.endpoint,
+        cluster_id=cluster_id,
+        revision=header.revision,
+        is_apart=is_twin or not is_related,
+    )

@@ -37,6 +37,8 @@ from balsad.server.offline.errors import OpsError
 class Roster:
     membership: Membership = field(default_factory=Membership)
     """The members that have started at least once; none if there is no evidence and no record."""
+    unstarted: Sequence[KnownMember] = ()
+    """The other voters in the files' member list. They have no names, but count for the quorum."""
     responses: Sequence[Membership] = ()
     """What each responding server reported, of any cluster."""
     strays: Sequence[KnownMember] = ()
@@ -123,7 +125,9 @@ class _Search:
         leads += [KnownMember(name=hostname_of(url), client_urls=(url,)) for url in self.endpoints]
         leads += [KnownMember(name=name) for name in self.host_names]
         declared = {lead.name: lead for lead in leads if lead.name in self.gone}
-        return replace(roster, unexamined=unexamined, declared_gone=list(declared.values()))
+        nameless = [member for member in listed.members if not member.name and not member.is_learner]
+        unstarted = [member for member in nameless if not any(_is_same_place(member, named) for named in members)]
+        return replace(roster, unstarted=unstarted, unexamined=unexamined, declared_gone=list(declared.values()))
 
     def _stored_here(self) -> tuple[KnownMember, ...]:
         """In place of a missing record. If this machine has lost its address, no endpoint leads to its data."""

@@ -15,6 +15,7 @@ from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.machine import inspect_machine
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.survey.facts import (
     BackupFacts,
@@ -130,6 +131,10 @@ def without_quorum(*members: MemberFacts, state: ClusterState = ClusterState.NO_
     return replace(HEALTHY, members=members, state=state, hashes=())
 
 
+EMPTIED = (
+    DataCopy(kind=CopyKind.MEMBER, name=with_member(3).members[0].name, relation=Relation.CURRENT),
+    DataCopy(kind=CopyKind.SNAPSHOT, name="/saved.db", relation=Relation.PREDECESSOR),
+)
 PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "repair-runs": (replace(HEALTHY, repair=OpenRepair(id="20261218-prod", is_running=True)), "balsadm status --watch"),
     "repair-unfinished": (
@@ -145,7 +150,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
         with_member(3, **SILENT | {"health": Health.UNREACHABLE}),
         "https://10.0.0.33:2379/version",
     ),
-    "data-elsewhere": (with_member(3, host=HostEvidence(other_revision=900, command="ls -l")), "ls -l"),
+    "data-elsewhere": (replace(with_member(3), copies=EMPTIED), "balsadm recover --from /saved.db"),
     "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
     "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
     "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),
@@ -250,11 +255,11 @@ def test_a_planted_fault_is_reported_with_its_id_and_remedy(id: str, tmp_path: P
             assert finding.about in Texts(language).finding(finding.id, finding.about, finding.facts)
 
 
-def test_no_repair_is_advised_for_a_member_that_never_started() -> None:
+def test_an_unstarted_member_is_not_offered_for_removal_before_its_host_is_examined() -> None:
     (finding,) = diagnose(with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=(), is_learner=True))
 
     assert (finding.id, finding.facts["reason"]) == ("member-down", "unstarted")
-    assert finding.remedy == "balsadm member remove 3 --gone"
+    assert finding.remedy == "balsadm recover"
 
 
 def test_the_id_of_an_unstarted_member_is_not_taken_for_its_name() -> None:

@@ -110,7 +110,10 @@ def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tu
 def _find_on_hosts(context: Context) -> Membership:
     depth = Depth(uses_ssh=True, is_thorough=True)
     with visiting_hosts(depth):
-        return replace(find_members(context, depth), source=context.name, told_by="")
+        found = find_members(context, depth)
+    return replace(
+        found, members=tuple(member for member in found.members if member.name), source=context.name, told_by=""
+    )
 
 
 def _refuse_two_clusters(context: Context) -> None:

@@ -134,7 +134,7 @@ CHECKS: Final[dict[str, Check]] = {
     "cluster-mismatch": Check(members.cluster_mismatch, is_advised=True, in_status=True),
     "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
     "disk-not-mounted": Check(availability.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
-    "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR),
+    "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
     "cert-expiry": Check(setup.cert_expiry, (CERTIFICATES,), in_status=True),
@@ -147,7 +147,7 @@ CHECKS: Final[dict[str, Check]] = {
         recovery.data_lost,
         (BACKUPS,),
         in_status=True,
-        explains=("timeline-started", "latest-not-restorable", "changes-behind"),
+        explains=("timeline-started", "latest-not-restorable", "changes-behind", "data-elsewhere"),
     ),
     "backup-target-unreachable": Check(
         recovery.backup_target_unreachable, (BACKUPS,), severity=WARNING, in_status=True, explains=_OF_STALE_BACKUPS

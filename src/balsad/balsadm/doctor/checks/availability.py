@@ -7,9 +7,10 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.survey.copies.model import CopyKind, Relation, ranked
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.facts import Facts, MemberFacts, address
-from balsad.balsadm.survey.situations import url_test_command
+from balsad.balsadm.survey.table.blockers import url_test_command
 
 _REJECTING: Final = (Health.TLS_REJECTED, Health.ACCESS_DENIED)
 _REPORTED_ELSEWHERE: Final = (Health.HEALTHY, Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)
@@ -98,15 +99,18 @@ def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
 
 
 def data_elsewhere(facts: Facts) -> Iterator[Finding]:
-    for member in facts.members:
-        if (host := member.host).other_revision:
-            fields = {"host": host.host, "path": host.data_dir, "other": host.other_data_dir}
-            revisions = {"revision": member.revision, "other_revision": host.other_revision}
-            yield Finding(id="data-elsewhere", about=member.name, remedy=host.command, facts={**fields, **revisions})
+    """Members and rivals have findings of their own."""
+    current = next((copy for copy in facts.copies if copy.relation is Relation.CURRENT), None)
+    missed = ranked(copy for copy in facts.copies if copy.is_missed and copy.kind is not CopyKind.MEMBER)
+    if current is not None and missed and facts.has_quorum and not facts.rivals:
+        host = next(member.host for member in facts.members if member.name == current.name)
+        fields = {"host": host.host, "path": host.data_dir, "other": missed[0].name.removesuffix("/member")}
+        revisions = {"revision": current.revision, "other_revision": missed[0].revision}
+        yield Finding(id="data-elsewhere", about=current.name, remedy="", facts={**fields, **revisions})
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:
-    if facts.missing_members is not None and not facts.rivals:
+    if facts.missing_members is not None and not facts.rivals and not any(copy.is_missed for copy in facts.copies):
         yield facts.missing_members
     if facts.removed_here is not None:
         yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})

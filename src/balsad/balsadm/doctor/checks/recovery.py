@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.facts import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
 
@@ -41,7 +42,9 @@ def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
 
 def data_lost(facts: Facts) -> Iterable[Finding]:
     """Only with a quorum: a member that is cut off is behind the backups without having lost anything."""
-    return from_backup_target("data-lost")(facts) if facts.has_quorum else ()
+    backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
+    is_chosen = any(copy.is_declined for copy in backups) and not any(copy.is_missed for copy in backups)
+    return from_backup_target("data-lost")(facts) if facts.has_quorum and not is_chosen else ()
 
 
 def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:

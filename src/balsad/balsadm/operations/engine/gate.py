@@ -144,8 +144,9 @@ def report_finalizing(
     if leaving.is_alive or source is None:
         return
     versions = cluster.metrics(source).by_label("etcd_cluster_version", "cluster_version")
+    # A new cluster has the version 3.0 until all of its members have started.
     current = max((series_of(version) for version, value in versions.items() if value), default=())
-    if () < current < oldest_series(others):
+    if (3, 0) < current < oldest_series(others):
         output.find("removal-finalizes", about=leaving.name, version=series_name(oldest_series(others)))
 
 

@@ -34,7 +34,9 @@ from balsad.balsadm.operations.membership.change import (
 )
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import connect
+from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, take_survey
 from balsad.balsadm.survey.member_hosts import inspect_member, refuse_host_of_another, select_member
+from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note
 
 
@@ -61,6 +63,8 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     if is_gone and member.is_alive:
         problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
         raise problem.suggest(command_line("balsadm", "member", "remove", name))
+    if not member.member.name:
+        _refuse_forgotten(session, output, member)
     gate.report_finalizing(output, connect(session), member, others)
     host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
     return RemovePlan(
@@ -71,6 +75,18 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
         endpoints=working_endpoints(others),
         voters=sum(not other.member.isLearner for other in others),
     )
+
+
+def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberStatus) -> None:
+    """Members that have restarted empty list the one that still has the data as never started."""
+    with output.muted():
+        facts = take_survey(PlainSources(session, output), Depth(uses_ssh=True, is_thorough=True)).facts
+    for copy in facts.copies:
+        if copy.is_missed and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
+            raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
+    recorded = (known for record in session.recorded for known in record.members if known.client_urls)
+    if name := next((known.name for known in recorded if known.id == member.name), ""):
+        output.say("loss.unexamined", members=name)
 
 
 def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: str) -> bool:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from datetime import date
 from functools import cached_property
 from typing import Any
 
@@ -21,6 +22,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of, with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
@@ -31,6 +33,7 @@ from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
+from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
@@ -138,7 +141,7 @@ class RebuildPlanner:
         if not request.source and not request.members.members:
             search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
         voters = [member.name for member in self._old_voters()]
-        has_majority = 2 * len(set(intact).intersection(voters)) > len(voters)
+        has_majority = len(set(intact).intersection(voters)) >= quorum_of(max(len(voters), len(chosen.voters)))
         if request.needs_outage and has_majority and not plan.relocation.changes:
             commands = dict.fromkeys(supervisor_of(host).start_command() for host in plan.hosts if host.name in intact)
             self.output.say("quorum.startable", members=", ".join(intact), command="; ".join(commands))
@@ -308,6 +311,9 @@ class RebuildPlanner:
         recorded = {known.name: known.id for listed in self.session.recorded[-1:] for known in listed.members}
         member = replace(member, id=member.id or recorded.get(member.name, ""))  # --members names no IDs
         installation = inspect_installation(member, settings, has_new_address=bool(request.members.members))
+        if not request.members.members and (expiry := expired_at(installation)) is not None:
+            day = date.fromtimestamp(expiry).isoformat()
+            raise Problem("certificate-ended", code=REFUSED, name=member.name, date=day)
         try:
             return installation.require_control(
                 Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE, self._names()

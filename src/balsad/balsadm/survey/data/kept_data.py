@@ -278,10 +278,18 @@ class KeptSnapshot(Kept):
         return False
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
+            return True
         return not self.mark.is_partial and _covers_newest(list(filter(self.can_compare, positions)))
 
     def can_compare(self, position: DataPosition) -> bool:
-        return position.has_log and bool(position.revision) and not self.mark.is_partial
+        if not position.has_log or self.mark.is_partial:
+            return False
+        # Without a db file, its log must be a part of the one that was salvaged.
+        salvaged = (log for log, _ in self.verdicts if self.mark.has_all_of(log))
+        return bool(position.revision) or any(
+            position.end <= log.end and compare_logs(log, position) is Verdict.SAME for log in salvaged
+        )
 
 
 # ---- the running cluster

@@ -227,19 +227,31 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
         raise
     except Problem as problem:
         db = _DbState(reason=str(problem.facts.get("reason", problem.id)))
+    position = replace(_with_log(host, db, directory), fingerprint=fingerprint)
+    if position.has_log and not position.db_reason:
+        _read_positions[key] = position
+    return position
+
+
+def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPosition:
+    """The position of other files on a member's host. Raises Problem, OSError."""
+    db = read_db(host, _read_db_state, db_path) or _DbState()
+    if not wal_dir:
+        return replace(db.position(host.name), reason="it has no log")
+    with scratch_dir(os.environ, "restores") as scratch:
+        return _with_log(replace(host, wal_dir=wal_dir), db, scratch)
+
+
+def _with_log(host: MemberHost, db: _DbState, directory: str) -> DataPosition:
     with tempfile.TemporaryDirectory(dir=directory) as copy:
         try:
             HostWork(host, "").fetch("wal", copy)
         except HostFailed as problem:
-            return replace(db.position(host.name), reason=str(problem.facts["reason"]), fingerprint=fingerprint)
+            return replace(db.position(host.name), reason=str(problem.facts["reason"]))
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=0.0)
-        position = replace(_position(real_env().disk, host.name, copy, db), written=written, fingerprint=fingerprint)
-        position = replace(
-            position, reason=position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
-        )
-    if position.has_log and not position.db_reason:
-        _read_positions[key] = position
-    return position
+        position = _position(real_env().disk, host.name, copy, db)
+    reason = position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
+    return replace(position, written=written, reason=reason)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -49,9 +49,9 @@ class _RemoteFile:
         self._slices.clear()
 
 
-def read_db(host: MemberHost, read: Callable[[View], T]) -> T | None:
-    """What `read` finds in the member's db file; None if there is none. Raises Problem if it cannot be read."""
-    path, reason = f"{host.data_dir}/member/snap/db", ""
+def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
+    """What `read` finds in the member's db file, or in another on its host; None if there is none. Raises Problem."""
+    path, reason = path or f"{host.data_dir}/member/snap/db", ""
     for _ in range(_ATTEMPTS):
         try:
             file = _RemoteFile(machine_of(host), path)

@@ -7,6 +7,9 @@ history. The history is DIFFERENT if one sampled write differs, the SAME if one 
     has a write at that revision                                            SAME if it is equal, else DIFFERENT
     has none, although it has reached and not compacted that revision       DIFFERENT
     has compacted it, or has not reached it                                 UNKNOWN
+
+A running member also shows a difference by a key that has outlived a sampled deletion, or that it had created at
+another revision before a compacted put.
 """
 
 from __future__ import annotations
@@ -32,19 +35,19 @@ from balsad.server.storage.bolt import View
 
 T = TypeVar("T")
 Sample: TypeAlias = Mapping[bytes, KeyValue]
-"""Puts, by their key in the bucket `key`."""
+"""Writes, by their key in the bucket `key`. A deletion has version 0."""
 _ROWS: Final = 8
 """From each end. The newest rows differ first, and the oldest are the most likely to survive a compaction."""
 
 
-def read_sample(host: MemberHost) -> Sample:
+def read_sample(host: MemberHost, path: str = "") -> Sample:
     """Empty if the db file cannot be read. Raises Problem for an unreachable host."""
-    return _read_if_readable(host, _sample) or {}
+    return _read_if_readable(host, _sample, path) or {}
 
 
-def _read_if_readable(host: MemberHost, read: Callable[[View], T]) -> T | None:
+def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
     try:
-        return read_db(host, read)
+        return read_db(host, read, path)
     except HostUnreachable:
         raise
     except Problem:
@@ -55,7 +58,11 @@ def _sample(view: View) -> Sample:
     buckets, newest = FileBuckets("", view), max(0, last_revision(view) - _ROWS + 1)
     rows = [row for start in (0, newest) for row in buckets.scan(schema.KEY, start.to_bytes(8), None, _ROWS)]
     # A restore marks its new revision with an empty row.
-    return {row: _decode(value) for row, value in rows if value and not schema.decode_revision(row)[2]}
+    sample = {row: _decode(value) for row, value in rows if value}
+    for row, write in sample.items():
+        if not write.version:
+            write.mod_revision = schema.decode_revision(row)[0]
+    return sample
 
 
 def _decode(value: bytes) -> KeyValue:
@@ -67,19 +74,24 @@ def _decode(value: bytes) -> KeyValue:
 
 def compare_with_host(sample: Sample, host: MemberHost) -> Verdict:
     """Raises Problem for an unreachable host."""
-    return _read_if_readable(host, lambda view: _compare_with_db(sample, view)) or Verdict.UNKNOWN
+    return combine(look_up_on_host(sample, host))
+
+
+def look_up_on_host(sample: Sample, host: MemberHost) -> set[Verdict]:
+    """The verdicts on the single writes. Raises Problem for an unreachable host."""
+    return _read_if_readable(host, lambda view: _look_up_in_db(sample, view)) or set()
 
 
 def compare_with_data_dir(sample: Sample, data_dir: str) -> Verdict:
     """The data dir is on this machine."""
     try:
         with open_view(DataDir(data_dir).db) as view:
-            return _compare_with_db(sample, view)
+            return combine(_look_up_in_db(sample, view))
     except (OpsError, StorageError, ValueError, LookupError, TypeError):
         return Verdict.UNKNOWN
 
 
-def _compare_with_db(sample: Sample, view: View) -> Verdict:
+def _look_up_in_db(sample: Sample, view: View) -> set[Verdict]:
     compacted, revision = compacted_revision(view), store_revision(view)
 
     def compare(row: bytes, put: KeyValue) -> Verdict:
@@ -87,20 +99,29 @@ def _compare_with_db(sample: Sample, view: View) -> Verdict:
             return Verdict.SAME if _decode(value) == put else Verdict.DIFFERENT
         return Verdict.DIFFERENT if compacted < put.mod_revision <= revision else Verdict.UNKNOWN
 
-    return combine(compare(row, put) for row, put in sample.items())
+    return {compare(row, put) for row, put in sample.items() if not schema.decode_revision(row)[2]}
 
 
 async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> Verdict:
     """The member must have reached the sample's revisions. Raises RequestError."""
+    return combine(await look_up_in_member(sample, client, timeout_s))
+
+
+async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> set[Verdict]:
+    """The verdicts on the single writes. Raises RequestError."""
 
     async def compare(put: KeyValue) -> Verdict:
         try:
             kvs = (await client.kv.get(put.key, revision=put.mod_revision, serializable=True, timeout=timeout_s)).kvs
         except CompactedError:
             kvs = (await client.kv.get(put.key, serializable=True, timeout=timeout_s)).kvs
-            if not kvs or kvs[0].mod_revision > put.mod_revision:
+            if not kvs or kvs[0].create_revision > put.mod_revision:
                 return Verdict.UNKNOWN
+            if put.version and kvs[0].mod_revision > put.mod_revision:
+                return Verdict.UNKNOWN if kvs[0].create_revision == put.create_revision else Verdict.DIFFERENT
+        if not put.version:
+            return Verdict.DIFFERENT if kvs and kvs[0].create_revision < put.mod_revision else Verdict.UNKNOWN
         is_equal = bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
         return Verdict.SAME if is_equal else Verdict.DIFFERENT
 
-    return combine([await compare(put) for put in sample.values()])
+    return {await compare(put) for put in sample.values()}

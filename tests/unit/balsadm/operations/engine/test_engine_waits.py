@@ -16,7 +16,7 @@ from balsad.errors import NoLeaderError
 
 
 def test_every_wait_has_a_text():
-    sources = (path.read_text() for path in Path(balsadm.__file__).parent.glob("operations/**/*.py"))
+    sources = (path.read_text() for path in Path(balsadm.__file__).parent.rglob("*.py"))
     waits = {what for source in sources for what in re.findall(r'(?:until|announce_wait)[(,]\s*f?"([^"{]+)', source)}
 
     assert {"catch-up", "lock"} < waits

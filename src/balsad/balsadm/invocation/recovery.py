@@ -1,0 +1,284 @@
+"""`balsadm recover` without a subcommand: a dispatcher over the other operations.
+
+    survey -> the first situation -> its question, if it has one -> its action -> survey again
+
+It ends when the cluster is healthy or needs the operator. It runs no action twice, and --yes answers no question.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, Protocol
+
+from balsad.balsadm.backup.access import require_backup_access
+from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
+from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.members import alarms
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.commands import make_root
+from balsad.balsadm.doctor.checks import CHECKS
+from balsad.balsadm.doctor.health import Report, examine
+from balsad.balsadm.hosts.stored_copies import fetched
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.delegation import DelegatedContext
+from balsad.balsadm.operations.membership.addresses import with_host
+from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
+from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.conditions import Answers
+from balsad.balsadm.survey.copies.choices import record_choice
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.situations import situations
+from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, RestoreCopy, StartMembers
+from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
+
+_CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
+_ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
+"""Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
+_OWN_FLAGS: Final = ("gone", "from", "address")
+_PASSING: Final = (SituationId.PARTITIONED, SituationId.LAGGING, SituationId.NOT_LISTENING, SituationId.UNEXPLAINED)
+"""Situations that an election or a start also causes, for a few seconds."""
+_UNCHANGED: Final = (USAGE, REFUSED)
+_HOSTS_S: Final = 120.0
+
+
+class Dialog(Protocol):
+    """What a recovery shows and asks."""
+
+    is_interactive: bool
+
+    def describe(self, report: Report, situation: Situation) -> None: ...
+
+    def agrees(self, situation: Situation) -> bool: ...
+
+    def ask(self, report: Report, situation: Situation, answers: Answers) -> Answers: ...
+
+    def announce(self, situation: Situation, action: Operate) -> None: ...
+
+    def hand_over(self, report: Report, situation: Situation, *, has_failed: bool) -> None: ...
+
+    def conclude(self, report: Report, *, has_changed: bool) -> None: ...
+
+
+class Recovery:
+    def __init__(self, context: Context, answers: Answers, dialog: Dialog) -> None:
+        self.context, self.output, self.session = context, context.output, context.session
+        self.answers = answers
+        self.dialog = dialog
+        self.steps: list[dict[str, object]] = []
+        self.attempted: set[RecoveryAction] = set()
+        self.has_used_source = False
+
+    def run(self) -> None:
+        """Sets the exit code. Raises Problem."""
+        self.output.result["steps"] = self.steps
+        report, situation = self._settled()
+        self._check_answers(report)
+        while not _is_final(report, situation):
+            self.output.result["situation"] = situation.id.value
+            self.dialog.describe(report, situation)
+            action = situation.action
+            if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
+                if situation.question is Question.AGREE:
+                    action = situation.offer if self.dialog.agrees(situation) else None
+                elif (answers := self.dialog.ask(report, situation, self.answers)) != self.answers:
+                    self.answers = answers
+                    report, situation = self._settled()
+                    continue
+            if action is None or action in self.attempted:
+                self.dialog.hand_over(report, situation, has_failed=action is not None)
+                # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
+                is_refusal = action is None and report.members and situation.id is not SituationId.WRITES_ELSEWHERE
+                self.output.code = REFUSED if is_refusal else FAILED
+                return
+            self.attempted.add(action)
+            self._act(report, situation, action)
+            if self.output.code or self.context.flags.on("dry-run"):
+                return
+            self._forget_answers(situation)
+            report, situation = self._settled()
+        self.output.result["situation"] = situation.id.value
+        self.dialog.conclude(report, has_changed=bool(self.steps))
+        if self.answers.source and not self.has_used_source:
+            raise Problem("source-unused", code=REFUSED, source=self.answers.source)
+
+    def exit_code(self, code: int) -> int:
+        """A refusal says that nothing was changed, which is untrue after an earlier step."""
+        has_changed = any(step["code"] not in _UNCHANGED for step in self.steps)
+        return PARTLY if code in _UNCHANGED and has_changed else code
+
+    # ---- survey
+
+    def _survey(self) -> tuple[Report, Situation]:
+        answers = self.answers
+        moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
+        depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
+        depth = replace(depth, may_prompt=True, expects_ssh=True)
+        report = examine(self.context, (*_CHECKS, *_ALSO_REPORTED), depth=depth)
+        if report.failure is not None and report.failure.code == USAGE and not report.members:
+            raise report.failure
+        self._note_replacements(report)
+        return report, situations(report.facts, self.answers)[0]
+
+    def _settled(self) -> tuple[Report, Situation]:
+        """A member that hangs may only be busy, and is restarted only if it stays so."""
+        deadline = time.monotonic() + TIMING.settle_s
+        report, situation = self._survey()
+        while time.monotonic() < deadline and _may_pass(report, situation):
+            time.sleep(4 * TIMING.poll_s)
+            with self.output.muted():
+                report, situation = self._survey()
+        return report, situation
+
+    def _check_answers(self, report: Report) -> None:
+        """A name that is no member may be that of one which an earlier run has removed."""
+        members, answers = report.facts.members, self.answers
+        recorded = {member.name for record in self.session.recorded for member in record.members}
+        known = {member.name for member in members} | recorded | (answers.gone & answers.addresses.keys())
+        if members and report.facts.repair is None and (names := sorted({*answers.gone, *answers.addresses} - known)):
+            listed = ", ".join(member.name for member in members)
+            raise Problem("no-such-member", code=USAGE, name=", ".join(names), known=listed)
+        for member in members:
+            if member.name in answers.gone and member.is_alive:
+                raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
+
+    def _note_replacements(self, report: Report) -> None:
+        """A blank machine at the address of a lost host replaces it, unless the operator has named another."""
+        blank = {
+            member.name: member.host.host
+            for member in report.facts.members
+            if member.name in self.answers.gone and member.host.access is HostAccess.BLANK
+        }
+        for member in (member for member in report.facts.members if member.name in blank):
+            user = "".join(blank[member.name].rpartition("@")[:2])
+            blank[member.name] = user + member.peer_urls[0].rpartition("//")[2].rpartition(":")[0].strip("[]")
+        self.answers = replace(self.answers, addresses={**blank, **self.answers.addresses})
+
+    def _forget_answers(self, situation: Situation) -> None:
+        """A replacement has the name of the lost member, and a source is restored once."""
+        answers = self.answers
+        if situation.id is SituationId.REPLACEMENT:
+            addresses = {name: address for name, address in answers.addresses.items() if name not in situation.members}
+            self.answers = replace(answers, gone=answers.gone.difference(situation.members), addresses=addresses)
+        elif answers.source and isinstance(situation.action, Rebuild) and situation.question is not Question.ADDRESS:
+            self.answers, self.has_used_source = replace(answers, source=""), True
+        elif situation.question is Question.HISTORY:  # more members may have to give up the other history
+            self.has_used_source = True
+
+    # ---- actions
+
+    def _act(self, report: Report, situation: Situation, action: RecoveryAction) -> None:
+        match action:
+            case StartMembers():
+                self._start(report, situation)
+            case KeepCurrent():
+                self._keep_current(report)
+            case RestoreCopy() if action.ssh:
+                self.output.note("recover.fetches", path=action.source, host=action.ssh)
+                with fetched(action.ssh, action.source) as path:
+                    self._operate(report, situation, replace(action, source=path, ssh=""))
+            case Operate():
+                self._operate(report, situation, action)
+
+    def _keep_current(self, report: Report) -> None:
+        declined = [copy for copy in report.facts.copies if copy.is_missed]
+        plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
+        self.context.confirm(plan)
+        record_choice(report.facts.copies)
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+
+    def _operate(self, report: Report, situation: Situation, action: Operate) -> None:
+        if action.needs_root and not self.session.connection.user:
+            self._require_login()
+        self._follow_hosts(report)
+        step = DelegatedContext(self.context, make_root(), action.arguments, _OWN_FLAGS)
+        self.dialog.announce(situation, action)
+        step.run()
+        self.output.adopt(step.output)
+        self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})
+        self._reconnect(report)
+
+    def _require_login(self) -> None:
+        """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
+        try:
+            require_backup_access(self.session)
+        except Problem as problem:  # any other failure is for the operation to report
+            if problem.id == "backup-not-permitted" and not (
+                self.dialog.is_interactive and self.session.ask_for_login()
+            ):
+                refusal = Problem("user-wanted", code=USAGE, reason=problem.facts["reason"])
+                raise refusal.suggest(f"{RECOVER} --user root") from problem
+
+    def _follow_hosts(self, report: Report) -> None:
+        """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a rival."""
+        connection = self.session.connection
+        found = {
+            name: visit.installation.host.ssh
+            for name, visit in report.visits.items()
+            if visit.evidence.addresses or (name in self.answers.addresses and name not in self.answers.gone)
+        }
+        self.session.reconnect(replace(connection, ssh_by_member={**connection.ssh_by_member, **found}))
+        self.session.add_endpoints([rival.endpoint for rival in report.facts.rivals])
+
+    def _reconnect(self, report: Report) -> None:
+        """An operation may have changed the cluster file, the certificates and the addresses."""
+        members, addresses = report.facts.members, self.answers.addresses
+        urls = [url for member in members for url in member.client_urls[:1] if member.name not in self.answers.gone]
+        urls += [
+            with_host(url, addresses[member.name].rpartition("@")[2])
+            for member in members
+            for url in member.client_urls[:1]
+            if member.name in addresses and member.name not in self.answers.gone
+        ]
+        self.session.close()
+        connection = self.session.connection
+        if connection.cluster is None and connection.detected is None:
+            self.session.add_endpoints(urls)
+
+    def _start(self, report: Report, situation: Situation) -> None:
+        hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
+        texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
+        plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
+        self.output.say("recover.starts-again" if situation.id is SituationId.FAILED else "recover.starts")
+        self.context.confirm(plan)
+        start_members(self.session, hosts, hung)
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self._await_started(situation.members)
+        self.output.report(*disabled_at_boot(hosts))
+
+    def _await_started(self, names: Sequence[str]) -> None:
+        """Until they serve, one has exited, or all are up and have had the time for an election."""
+        self.output.note("recover.awaits-start", members=", ".join(names), seconds=round(TIMING.wait_s))
+        began = time.monotonic()
+        while (elapsed_s := time.monotonic() - began) < TIMING.wait_s:
+            time.sleep(4 * TIMING.poll_s)
+            self.session.reconnect(self.session.connection)
+            with self.output.muted():
+                survey = take_survey(self.context, Depth(uses_ssh=True))
+            waiting = [
+                item for item in survey.facts.members if item.name in names and item.health is not Health.HEALTHY
+            ]
+            has_exited = any(not item.host.is_running for item in waiting) and elapsed_s >= TIMING.quiet_s
+            are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
+            if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
+                return
+            if any(item.health is Health.HEALTHY for item in survey.facts.members):
+                with suppress(Problem):  # commits an entry; see `ClusterClient.await_member`
+                    self.session.call(alarms(self.session.client))
+
+
+def _hung(report: Report, situation: Situation) -> list[str]:
+    members = report.facts.members if isinstance(situation.action, StartMembers) else ()
+    return [member.name for member in members if member.name in situation.members and member.host.is_running]
+
+
+def _is_final(report: Report, situation: Situation) -> bool:
+    """Whether the cluster serves, and no repair applies. Each error that remains has a remedy of its own."""
+    is_unexplained = situation.id is SituationId.UNEXPLAINED and report.facts.has_errors and report.facts.has_quorum
+    return situation.id is SituationId.HEALTHY or is_unexplained
+
+
+def _may_pass(report: Report, situation: Situation) -> bool:
+    return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

@@ -1,0 +1,301 @@
+"""`with_copies`: finds the copies of a cluster's data, and compares each with the current data.
+
+    the cluster                                       what is read
+    has a quorum, and a failed member                 that member's files; all copies only if it has other writes
+    serves with all members, or has no quorum         also leads, old directories, snapshots and backups
+    needs a new cluster, and there is a choice        also a salvage of each damaged member that could win
+
+Whatever cannot be read is recorded as `Unread`, and skipped.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cached_property
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import call_endpoint
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, list_copies
+from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, on_all
+from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.cluster_survey import Sources, has_backups
+from balsad.balsadm.survey.conditions import Answers, Condition
+from balsad.balsadm.survey.copies import reading
+from balsad.balsadm.survey.copies.backups import relate_timeline, stored_timelines
+from balsad.balsadm.survey.copies.choices import declined_until
+from balsad.balsadm.survey.copies.leads import follow_leads, initial_members, peer_addresses
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.copies.relations import (
+    CopyEvidence,
+    CurrentData,
+    is_declined,
+    lacks_entries,
+    relate,
+    unapplied_writes,
+)
+from balsad.balsadm.survey.data.histories import Verdict, has_same_history
+from balsad.balsadm.survey.data.positions import DataPosition, read_positions
+from balsad.balsadm.survey.data.sampled_writes import look_up_in_member, look_up_on_host
+from balsad.balsadm.survey.evidence import DataState
+from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread, address
+from balsad.balsadm.survey.host_evidence import Visit
+from balsad.balsadm.survey.rivals import with_rivals
+from balsad.balsadm.survey.table.case import INTACT, Case, names_of
+from balsad.balsadm.survey.table.sources import needs_new_cluster
+from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
+
+_DIRECTORIES_MAX: Final = 6
+
+
+def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+    search = _CopySearch(sources, facts, visits)
+    on_all([member for member in facts.members if member.host.position is not None], search.read_member)
+    has_failed_member = facts.has_quorum and len(search.case.having(Condition.SERVING)) < len(facts.members)
+    copies = _Comparison(search).run(reads_backups=False) if has_failed_member else []
+    if not has_failed_member or facts.rivals or any(copy.is_missed for copy in copies):
+        search.read_other_copies()
+        copies = _Comparison(search).run(reads_backups=facts.has_quorum and search.has_backups)
+    unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
+    return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
+
+
+class _CopySearch:
+    def __init__(self, sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
+        self.sources, self.session, self.facts = sources, sources.session, facts
+        self.case = Case(facts, Answers())
+        self.installations = {name: visit.installation for name, visit in visits.items()}
+        self.hosts = {
+            name: installation.host
+            for name, installation in self.installations.items()
+            if _has_readable_files(installation)
+        }
+        self.found: list[ReadCopy] = []
+        self.listings: dict[str, HostListing] = {}
+        self.unread: list[Unread] = []
+        self.has_backups = has_backups(sources)
+        servers = filter(None, (installation.server for installation in self.installations.values()))
+        self.peers = {address(url) for member in facts.members for url in member.peer_urls}
+        self.peers |= {address(url) for server in servers for url in server.peer_urls}
+
+    @contextmanager
+    def skipping(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except HostSkipped:
+            pass
+        except (Problem, OSError, RequestError) as error:
+            problem = self.session.problem_of(error)
+            self.skip(name, self.sources.output.text.reason(problem.id, problem.facts))
+
+    def skip(self, name: str, reason: str) -> None:
+        self.unread.append(Unread(source="copies", about=name, reason=reason.rstrip("."), is_fault=False))
+
+    def read_member(self, member: MemberFacts) -> None:
+        host = self.installations[member.name].host
+        with self.skipping(member.name):
+            position = member.host.position or read_positions([host])[0]
+            if position.fingerprint:
+                read = reading.of_server(CopyKind.MEMBER, host, position)
+                copy = replace(read.copy, name=member.name, is_running=member.host.is_running)
+                copy = replace(copy, is_damaged=member.host.data is DataState.DAMAGED)
+                copy = replace(copy, revision=max(copy.revision, member.revision))
+                if member.health is Health.UNSTARTED and (name := member.host.installed_name or host.name) != member.id:
+                    copy = replace(copy, name=name, peer_url=member.peer_urls[0])
+                self.found.append(replace(read, copy=copy))
+
+    def read_other_copies(self) -> None:
+        if self.session.connection.statefulset is not None:
+            return
+        if not self.facts.has_quorum:
+            running = [member for member in self.case.having(*INTACT) if member.host.position is None]
+            on_all([member for member in running if member.name in self.hosts], self.read_member)
+        hosts = [*self.hosts.values(), *self._read_leads()]
+        on_all(hosts, self._list)
+        in_use = {(host.ssh, f"{host.data_dir}/member") for host in hosts}
+        has_data = self.facts.has_quorum or any(read.position.has_writes for read in self.found)
+        files: dict[str, dict[str, tuple[CopyKind, MemberHost, StoredFile]]] = {host.ssh: {} for host in hosts}
+        for host in hosts:
+            listing = self.listings.get(host.name, HostListing())
+            old = [file for file in listing.directories if (host.ssh, file.path) not in in_use]
+            old = [file for file in old if not (has_data and reading.is_from_repair(file))]
+            files[host.ssh] |= {file.path: (CopyKind.DIRECTORY, host, file) for file in old[:_DIRECTORIES_MAX]}
+            files[host.ssh] |= {file.path: (CopyKind.SNAPSHOT, host, file) for file in reading.worth_reading(listing)}
+        on_all(list(files.values()), self._read_files)
+
+    def _list(self, host: MemberHost) -> None:
+        with self.skipping(host.place):
+            self.listings.setdefault(host.name, list_copies(host))
+
+    def _read_files(self, files: Mapping[str, tuple[CopyKind, MemberHost, StoredFile]]) -> None:
+        for kind, host, file in files.values():
+            with self.skipping(name := reading.name_of_path(host, file.path)):
+                if (read := reading.of_file(kind, host, file, self.peers)) is None:
+                    self.skip(name, self.sources.output.text("copy.foreign"))
+                elif read.position.has_writes:
+                    self.found.append(read)
+
+    def _read_leads(self) -> list[MemberHost]:
+        """Returns the hosts of the servers that turn out to belong to this cluster."""
+        leads = [lead for installation in self.installations.values() for lead in initial_members(installation)]
+        leads += [lead for read in self.found for lead in read.position.members]
+        leads += [lead for record in self.session.recorded[-3:] for lead in record.members]
+        if (here := self.facts.removed_here) is not None:
+            leads.append(here)
+        servers = list(filter(None, on_all(follow_leads(self.session, self.facts, leads), self._read_lead)))
+        installed = tuple(KnownMember(name=item.name, peer_urls=item.host.peer_urls) for item in servers)
+        self.facts = replace(self.facts, installed=installed)
+        running = [url for item in servers if item.running is not None for url in item.running.endpoints[:1]]
+        if running and self.facts.responding:
+            self.facts = with_rivals(self.facts, self.session, asks_former=True, related=running)
+        return [item.host for item in servers]
+
+    def _read_lead(self, lead: Installation) -> Installation | None:
+        """Its address may serve another cluster by now. A restore by hand can list a member at a wrong address."""
+        host = lead.host
+        with self.skipping(f"{host.name} ({host.place})"):
+            if isinstance(lead.problem, HostUnreachable):
+                raise lead.problem
+            if not _has_readable_files(lead):
+                return None
+            if any(set(member.client_urls) & set(host.client_urls) for member in self.facts.members):
+                return lead
+            if any((own.ssh, own.data_dir) == (host.ssh, host.data_dir) for own in self.hosts.values()):
+                return None
+            (position,) = read_positions([host])
+            if self.peers.isdisjoint(peer_addresses([*position.members, *initial_members(lead)])):
+                return None
+            read = reading.of_server(CopyKind.UNLISTED, host, position)
+            copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)
+            if is_replaced := host.name in names_of(self.facts.members):
+                copy = replace(read.copy, kind=CopyKind.DIRECTORY, name=reading.name_of_path(host, copy.path))
+            if position.has_writes:
+                self.found.append(replace(read, copy=copy))
+            return None if is_replaced else lead
+        return None
+
+
+def _has_readable_files(installation: Installation) -> bool:
+    host = installation.host
+    return bool(host.data_dir) and not host.pod and not isinstance(installation.problem, HostUnreachable)
+
+
+class _Comparison:
+    def __init__(self, search: _CopySearch) -> None:
+        self.search, self.session, self.facts = search, search.session, search.facts
+        self.found = sorted(search.found, key=lambda read: read.copy.name)
+        rivals = {rival.name for rival in self.facts.rivals}
+        serving = [item for item in self.facts.voters if item.health is Health.HEALTHY and item.name not in rivals]
+        self.serving = max(serving, key=lambda member: member.name in search.hosts, default=None)
+        self.intact = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
+        logs = [read for read in self.found if read.copy.name in self.intact and not read.copy.is_damaged]
+        self.newest = None if self.facts.has_quorum else max(logs, key=lambda read: read.position.end, default=None)
+
+    def run(self, *, reads_backups: bool) -> list[DataCopy]:
+        """Raises Problem if the cluster stops serving meanwhile: its health would be without evidence."""
+        timelines = []
+        if reads_backups:
+            with suppress(Problem):  # the checks of the backups report it
+                timelines = list(stored_timelines(self.search.sources.backups, self.facts))
+        if not (self.found or timelines) or (own := self._current_copy()) is None:
+            return list(map(self._measured, self.found))
+        current = self._current_data(own)
+        others = [read for read in self.found if read is not self.newest]
+        copies = [replace(self._measured(read), relation=self._relate(read, current)) for read in others]
+        for copy, anchor in timelines:
+            relation = self.session.call(relate_timeline(self.session.client, copy, anchor, current.revision))
+            copies.append(replace(copy, relation=relation))
+        for copy in (copy for copy in copies if copy.relation is Relation.FOREIGN):
+            self.search.skip(copy.name, self.search.sources.output.text("copy.foreign"))
+        related = (copy for copy in copies if copy.relation is not Relation.FOREIGN)
+        return [own, *(replace(copy, is_declined=is_declined(copy, current)) for copy in related)]
+
+    def _current_copy(self) -> DataCopy | None:
+        if (member := self.serving) is None:
+            return None if self.newest is None else replace(self.newest.copy, relation=Relation.CURRENT)
+        cluster = ClusterClient(self.session.client, self.session.loop, self.session)
+
+        def revision() -> int:
+            if not cluster.serving([member.endpoint]):  # after this read, it has applied all acknowledged writes
+                raise Problem("no-answer", endpoints=member.endpoint)
+            status = cluster.at(member.endpoint, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
+            return status.header.revision
+
+        copy = DataCopy(kind=CopyKind.MEMBER, name=member.name, cluster_id=member.cluster_id, is_running=True)
+        return replace(copy, revision=cluster.settled(revision), relation=Relation.CURRENT)
+
+    def _current_data(self, own: DataCopy) -> CurrentData:
+        listings = self.search.listings
+        names = {own.name, *names_of(self.search.case.having(Condition.SERVING))}
+        began_at = min((listing.began_at for name, listing in listings.items() if name in names), default=0.0)
+        return CurrentData(
+            revision=own.revision,
+            began_at=began_at,
+            is_rebuilt=any(reading.is_from_repair(file) for found in listings.values() for file in found.directories),
+            declined_until=declined_until(own, began_at),
+        )
+
+    def _relate(self, read: ReadCopy, current: CurrentData) -> Relation:
+        """The current log is transferred only if the db file of the copy leaves the question open."""
+        position = read.position
+        unstarted = [member for member in self.facts.members if member.health is Health.UNSTARTED]
+        is_forgotten = position.db_revision > 1 and any(
+            member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
+        )
+        samples = self._look_up(read, current.revision)
+        is_forgotten &= Verdict.SAME not in samples
+        evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
+        relation = relate(read.copy, evidence, current)
+        indexes = unapplied_writes(position, [other.position for other in self.found])
+        if relation is Relation.CONTAINED and indexes and (log := self._current_log) is not None:
+            return relate(
+                read.copy, replace(evidence, has_other_entries=lacks_entries(log, position, indexes)), current
+            )
+        return relation
+
+    def _look_up(self, read: ReadCopy, revision: int) -> set[Verdict]:
+        sample = {row: write for row, write in read.sample.items() if write.mod_revision <= revision}
+        session, host = self.session, self.newest.host if self.newest else None
+        with self.search.skipping(read.copy.name):
+            if sample and self.serving is not None:
+                call = call_endpoint(
+                    session.client,
+                    self.serving.endpoint,
+                    lambda client: look_up_in_member(sample, client, session.timeout_s),
+                )
+                try:
+                    return session.loop.run(call)
+                except (PermissionDeniedError, UserEmptyError):
+                    if (host := self.search.hosts.get(self.serving.name)) is None:
+                        raise
+            if sample and host is not None:
+                return look_up_on_host(sample, host)
+        return set()
+
+    @cached_property
+    def _current_log(self) -> DataPosition | None:
+        if self.serving is not None and self.serving.name in self.search.hosts:
+            with self.search.skipping(self.serving.name):
+                return read_positions([self.search.hosts[self.serving.name]])[0]
+        return self.newest.position if self.newest else None
+
+    def _measured(self, read: ReadCopy) -> DataCopy:
+        if read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged and self._could_win(read.position):
+            self.search.sources.output.note("copy.salvages", name=read.copy.name)
+            with self.search.skipping(read.copy.name):
+                return reading.salvaged(read)
+        return read.copy
+
+    def _could_win(self, damaged: DataPosition) -> bool:
+        if not needs_new_cluster(self.search.case) or (len(self.found) == 1 and not self.search.has_backups):
+            return False
+        if self.newest is None or not damaged.has_log or damaged.is_log_truncated:
+            return True
+        return damaged.end > self.newest.position.end or not has_same_history(damaged, self.newest.position)

@@ -1,0 +1,47 @@
+"""The servers that are set up for a cluster, but are not in its member list. Fixes by hand corrupt exactly that list.
+
+A lead is a name and a peer URL from a member's `initial-cluster`, from the member list in a copy, or from the record.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.local_clusters import InstalledMember
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.survey.facts import Facts, address
+
+_LEADS_MAX: Final = 12
+
+
+def initial_members(installation: Installation) -> list[KnownMember]:
+    servers = filter(None, (installation.running, installation.next_start))
+    pairs = (pair for server in servers for pair in InstalledMember(server, is_running=False).initial_peers)
+    return [
+        KnownMember(name=name, peer_urls=(url,)) for name, url in pairs if url.startswith("http") and "$" not in url
+    ]
+
+
+def follow_leads(session: ClusterSession, facts: Facts, leads: Iterable[KnownMember]) -> list[Installation]:
+    """The host of each lead at whose address no member is listed."""
+    listed = {address(url) for member in facts.members for url in member.peer_urls}
+    unlisted: dict[str, KnownMember] = {}
+    for lead in leads:
+        if lead.name and lead.peer_urls and listed.isdisjoint(map(address, lead.peer_urls)):
+            unlisted.setdefault(address(lead.peer_urls[0]), lead)
+
+    def inspect(lead: KnownMember) -> Installation:
+        # The cluster file describes the host of the member that has this name now.
+        is_reused = any(member.name == lead.name for member in facts.members)
+        return inspect_installation(lead, session.connection.host_settings("" if is_reused else lead.name))
+
+    return on_all(list(unlisted.values())[:_LEADS_MAX], inspect)
+
+
+def peer_addresses(members: Sequence[KnownMember]) -> set[str]:
+    return {address(url) for member in members for url in member.peer_urls}

@@ -1,0 +1,86 @@
+"""How a copy relates to the current data. Pure functions of what comparison.py has read.
+
+Revision numbers alone cannot show that nothing is lost, because new writes reach any number again. A copy is *apart*
+if one of its sampled writes differs from the current data, and none agrees. The first row that applies decides:
+
+    the copy                                                                relation
+    is a member's, which has served and is listed as never started          PREDECESSOR
+    is apart, and was written before the current data began                 PREDECESSOR
+    is apart, was written after that, and belongs to no server              FOREIGN
+    has a sampled write that differs                                        DIVERGED
+    has applied a revision that the current data cannot reach               AHEAD
+    has an acknowledged write only in its log, and the current log lacks it DIVERGED
+    anything else                                                           CONTAINED
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CurrentData:
+    revision: int
+    """It was read after the copies, so no copy of its history is ahead of it."""
+    began_at: float = 0.0
+    """When its oldest member was created or restored; 0 if that is unknown."""
+    is_rebuilt: bool = False
+    """Whether its hosts have data that balsadm has moved aside."""
+    declined_until: float = 0.0
+    """The operator has preferred it to the files and backups that were written up to this time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CopyEvidence:
+    applied: int
+    """The revision of its db file."""
+    samples: Collection[Verdict] = ()
+    has_other_entries: bool = False
+    is_forgotten: bool = False
+
+
+def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Relation:
+    differs = Verdict.DIFFERENT in evidence.samples
+    if evidence.is_forgotten:
+        return Relation.PREDECESSOR
+    if differs and Verdict.SAME not in evidence.samples and current.began_at and copy.written_at:
+        if int(copy.written_at) <= current.began_at:
+            return Relation.PREDECESSOR
+        if copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY):
+            return Relation.FOREIGN
+    if differs:
+        return Relation.DIVERGED
+    if evidence.applied > current.revision:
+        return Relation.AHEAD
+    return Relation.DIVERGED if evidence.has_other_entries else Relation.CONTAINED
+
+
+def is_declined(copy: DataCopy, current: CurrentData) -> bool:
+    """A rebuild raises the revision. So can a restore by hand, which does not say what the old directories had."""
+    is_older = copy.revision // REVISIONS_AHEAD < current.revision // REVISIONS_AHEAD
+    if is_older and (current.is_rebuilt or copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP)):
+        return True
+    return copy.kind not in (CopyKind.MEMBER, CopyKind.UNLISTED) and 0 < copy.written_at <= current.declined_until
+
+
+def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:
+    """The indexes of the acknowledged writes that only its log has. The commit index on a disk lags behind."""
+
+    def is_on_quorum(index: int) -> bool:
+        holders = {log.member_id for log in logs if log.checksums.get(index) == position.checksums[index]}
+        return bool(position.voters) and len(holders) >= quorum_of(len(position.voters))
+
+    unapplied = (index for index in position.writes if index > position.db_index)
+    return [index for index in unapplied if index <= position.commit or is_on_quorum(index)]
+
+
+def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
+    """Entries that the current log has already dropped cannot be compared."""
+    comparable = [index for index in indexes if current.has_log and index > current.begins]
+    return any(current.checksums.get(index) != position.checksums[index] for index in comparable)

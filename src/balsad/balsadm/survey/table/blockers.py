@@ -1,0 +1,268 @@
+"""Rules for what keeps members from serving although their data may be intact."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.survey.conditions import Condition, has_new_address
+from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.table.actions import (
+    Abandon,
+    MoveToAddress,
+    Operate,
+    RecoverMember,
+    RecoverQuorum,
+    RenewCertificates,
+    Resume,
+    SalvageData,
+    StartMembers,
+)
+from balsad.balsadm.survey.table.case import (
+    ADDRESS,
+    INTACT,
+    NOT_EXAMINED,
+    RUNNING,
+    STARTABLE,
+    Case,
+    gone_flag,
+    names_of,
+)
+from balsad.balsadm.survey.table.situation import (
+    RECOVER,
+    Question,
+    Situation,
+    SituationId,
+    recover_with,
+    repaired_by,
+)
+
+
+def stopped_bystanders(case: Case) -> Iterator[Situation]:
+    """An interrupted operation needs a quorum, and does not start members that it has not changed."""
+    repair = case.facts.repair
+    if repair is not None and not repair.is_running and not case.facts.has_quorum and not case.answers.gone:
+        changed = repair.changed_members
+        yield from (item for item in _start(case) if changed is not None and changed.isdisjoint(item.members))
+
+
+def open_operation(case: Case) -> Iterator[Situation]:
+    assert case.facts.repair is not None
+    if case.facts.repair.is_running:
+        yield Situation(SituationId.OPERATION_RUNNING, command="balsadm status --watch")
+    elif case.answers.gone:  # it cannot finish without those hosts
+        yield repaired_by(Abandon(), SituationId.INTERRUPTED)
+    elif lost := [member for member in case.lost if member.host.host]:
+        situation = repaired_by(Resume(), SituationId.INTERRUPTED_ABSENT, *names_of(lost))
+        yield replace(situation, otherwise=recover_with(*gone_flag(lost)))
+    else:
+        yield replace(repaired_by(Resume(), SituationId.INTERRUPTED), otherwise=Abandon().line)
+
+
+def not_found(case: Case) -> Iterator[Situation]:
+    if reason := case.facts.local_obstacle:
+        yield Situation(SituationId.NOT_STARTABLE, facts={"reason": reason})
+    else:
+        yield Situation(SituationId.NOT_FOUND)
+
+
+def scaled_down(case: Case) -> Iterator[Situation]:
+    for finding in case.facts.replica_findings:
+        if finding.id == "scaled-down" and not case.answers.gone:
+            yield Situation(SituationId.SCALED_DOWN, tuple(str(finding.facts["members"]).split(", ")), finding.remedy)
+
+
+def clones(case: Case) -> Iterator[Situation]:
+    """A member that ran on another's data has published its own name and URL for that one, until that restarts."""
+    renamed = {member.id: member for member in case.facts.members if member.name == member.id and member.start}
+    for member in case.facts.members:
+        if (original := renamed.get(member.host.data_of)) and member.host.stop_command:
+            command, facts = f"{member.host.stop_command} && {original.start}", {"original": original.id}
+            yield Situation(
+                id=SituationId.CLONE, members=(member.name,), command=command, otherwise=RECOVER, facts=facts
+            )
+
+
+def changed_addresses(case: Case) -> Iterator[Situation]:
+    moved, given = case.having(Condition.MOVED), case.answers.addresses
+    if case.facts.has_quorum:
+        for member in moved:
+            is_known = has_new_address(member, case.answers)
+            action = MoveToAddress(member.name, given[member.name]) if is_known else None
+            yield _ask_addresses(case, [member], action)
+    elif moved and not case.have_quorum(*INTACT):
+        unknown = [member for member in case.having(Condition.ABSENT) if member.name not in case.answers.gone]
+        is_known = not unknown and all(has_new_address(member, case.answers) for member in moved)
+        yield _ask_addresses(case, [*moved, *unknown], _new_members(case) if is_known else None)
+
+
+def _ask_addresses(case: Case, members: Sequence[MemberFacts], action: Operate | None) -> Situation:
+    def proposed(member: MemberFacts) -> str:
+        only = member.host.addresses[0] if len(member.host.addresses) == 1 else ADDRESS
+        return f"{member.name}={case.answers.addresses.get(member.name, only)}"
+
+    command = recover_with("--address", ",".join(map(proposed, members)))
+    names = names_of(members)
+    return Situation(
+        id=SituationId.ADDRESS_CHANGED, members=names, command=command, action=action, question=Question.ADDRESS
+    )
+
+
+def _new_members(case: Case) -> RecoverQuorum:
+    """A new cluster of the same members and data, at the addresses that the operator has given."""
+    entries = []
+    for member in case.facts.members:
+        for url in member.peer_urls[:1] if not member.is_zombie else ():
+            parts, host = urlsplit(url), case.answers.addresses.get(member.name, "").rpartition("@")[2]
+            if host and member.name not in case.answers.gone:
+                url = f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{parts.port}"
+            entries.append(f"{member.name}={url}")
+    return RecoverQuorum(members=tuple(entries), gone=names_of(case.having(Condition.ABSENT)))
+
+
+def certificates(case: Case) -> Iterator[Situation]:
+    facts, failing = case.facts, case.having(Condition.WAITING, Condition.REJECTING)
+    failing = [member for member in failing if member.health is not Health.ACCESS_DENIED]
+    is_invalid = any(item.expires_at <= facts.now or not item.is_for_host for item in facts.certificates)
+    # A log may be out of date. Without a running majority, the members fail whatever their certificates are.
+    is_logged = case.have_quorum(*RUNNING) and any(member.host.has_bad_certificate for member in failing)
+    if not (is_invalid or facts.has_expired_ca or is_logged):
+        failing = []
+    # Neither a start nor a repair of its data would bring such a member back.
+    expired = {item.about for item in facts.certificates if item.expires_at <= facts.now}
+    failing += [member for member in case.having(Condition.STOPPED, Condition.WITHOUT_DATA) if member.name in expired]
+    if failing:
+        yield repaired_by(RenewCertificates(facts.has_expired_ca), SituationId.CERTIFICATES, *names_of(failing))
+
+
+def stopped(case: Case) -> Iterator[Situation]:
+    if case.can_serve:
+        yield from _start(case)
+
+
+def _start(case: Case) -> Iterator[Situation]:
+    if members := _first_to_start(case):
+        failed = [member for member in members if member.host.has_failed]
+        suspect = [member for member in failed if not member.host.has_failed_on_settings]
+        otherwise = _data_repair(case, suspect[0]) if suspect else ""
+        situation_id = SituationId.FAILED if failed else SituationId.STOPPED
+        yield Situation(
+            id=situation_id,
+            members=names_of(members),
+            command=RECOVER,
+            otherwise=otherwise,
+            action=StartMembers(names_of(members)),
+        )
+
+
+def _first_to_start(case: Case) -> list[MemberFacts]:
+    """Members that were rolled back to an older copy must not elect a leader without the one that has more.
+
+    So until there is a leader, fewer than a quorum of the members with shorter logs may run.
+    """
+    startable, running = case.having(*STARTABLE), case.having(*RUNNING)
+    longest = max(map(_last_index, (*startable, *running, *case.having(Condition.BLOCKED))), default=0)
+    behind = [member for member in (*running, *startable) if 0 < _last_index(member) < longest]
+    behind = [member for member in behind if not member.is_learner]
+    later = [] if case.facts.has_quorum else behind[case.quorum - 1 :]
+    return [member for member in startable if member not in later]
+
+
+def _last_index(member: MemberFacts) -> int:
+    """0 if it is unknown. The log of a running member may be longer."""
+    return member.applied or member.host.log_end[1]
+
+
+def _data_repair(case: Case, member: MemberFacts) -> str:
+    """For a member whose data may be damaged, although nothing has shown that."""
+    if case.facts.has_quorum:
+        return RecoverMember(member.name).line
+    return SalvageData().line if len(case.facts.voters) == 1 else RecoverQuorum().line
+
+
+def blocked(case: Case) -> Iterator[Situation]:
+    """One for each kind of cause, with the commands for all its hosts."""
+    kinds: dict[str, dict[str, str]] = {}
+    for member in case.having(Condition.BLOCKED):
+        assert member.host.obstacle is not None
+        kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
+    for commands in kinds.values():
+        ordered = sorted(dict.fromkeys(filter(None, commands.values())), key=lambda line: line.startswith("ssh "))
+        yield Situation(id=SituationId.BLOCKED, members=tuple(commands), command="; ".join(ordered), otherwise=RECOVER)
+
+
+def unexamined_majority(case: Case) -> Iterator[Situation]:
+    if (members := case.having(*NOT_EXAMINED)) and not case.have_quorum(*RUNNING):
+        yield _not_examined(case, members)
+
+
+def unexamined_minority(case: Case) -> Iterator[Situation]:
+    return (_not_examined(case, [member]) for member in case.having(*NOT_EXAMINED))
+
+
+def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    """The way out is to get at the hosts. `members` have one of the conditions `NOT_EXAMINED`."""
+    first, names = members[0], names_of(members)
+    starts = "; ".join(dict.fromkeys(member.start for member in members if member.start))
+    if first.crashes or first.host.is_pod:
+        command = first.crash_log or first.host.log_command
+        return Situation(id=SituationId.POD, members=names, command=command, otherwise=_data_repair(case, first))
+    match first.host.access:
+        case HostAccess.NOT_VISITED:
+            return Situation(id=SituationId.UNVISITED, members=names, command=RECOVER)
+        case HostAccess.UNMANAGED:
+            facts = {"installer": first.host.reason}
+            return Situation(
+                id=SituationId.UNMANAGED,
+                members=names,
+                command=starts,
+                otherwise=_data_repair(case, first),
+                facts=facts,
+            )
+        case HostAccess.UNCLEAR:
+            if command := first.host.command or starts:
+                return Situation(
+                    id=SituationId.UNCLEAR, members=names, command=command, otherwise=_data_repair(case, first)
+                )
+            return Situation(id=SituationId.UNCLEAR_START, members=names, command=_data_repair(case, first))
+    lost = members if case.facts.has_quorum else [*members, *case.lost]
+    return Situation(
+        id=SituationId.CHANGED_KEY if first.host.access is HostAccess.CHANGED_KEY else SituationId.NO_ACCESS,
+        members=names,
+        command=first.host.command,
+        otherwise=recover_with(*gone_flag(lost)),
+    )
+
+
+def failing(case: Case) -> Iterator[Situation]:
+    """Without a quorum, only if a majority runs."""
+    if case.facts.has_quorum or case.have_quorum(*RUNNING):
+        for condition in (Condition.REJECTING, Condition.NOT_LISTENING, Condition.WAITING, Condition.LAGGING):
+            yield from (_running_but_failing(case, member, condition) for member in case.having(condition))
+
+
+def _running_but_failing(case: Case, member: MemberFacts, condition: Condition) -> Situation:
+    names = (member.name,)
+    if condition is Condition.LAGGING:
+        return Situation(id=SituationId.LAGGING, members=names, command="balsadm top --once")
+    if condition is Condition.NOT_LISTENING:
+        return Situation(id=SituationId.NOT_LISTENING, members=names, command=member.host.log_command or _probe(member))
+    if member.health is Health.ACCESS_DENIED:
+        command = case.facts.etcdctl("endpoint", "status", endpoints=member.client_urls[:1])
+        return Situation(id=SituationId.ACCESS_DENIED, members=names, command=command)
+    if condition is Condition.REJECTING or member.host.logs_rejection:
+        return Situation(id=SituationId.REJECTED, members=names, command="balsadm certs")
+    return Situation(id=SituationId.PARTITIONED, members=names, command=_probe(member))
+
+
+def _probe(member: MemberFacts) -> str:
+    return url_test_command(next(iter((*member.peer_urls, *member.client_urls)), "URL"))
+
+
+def url_test_command(url: str) -> str:
+    """It tests the network, not the certificates."""
+    return f"curl -v{'k' if url.startswith('https') else ''} --max-time 5 {quote(url.rstrip('/') + '/version')}"

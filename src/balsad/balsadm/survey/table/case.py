@@ -1,0 +1,56 @@
+"""`Case`: the facts of a survey and the operator's answers, with the condition of each member."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.survey.conditions import Answers, Condition, condition_of
+from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.table.actions import option
+
+RUNNING: Final = (
+    Condition.SERVING,
+    Condition.WAITING,
+    Condition.LAGGING,
+    Condition.REJECTING,
+    Condition.NOT_LISTENING,
+)
+STARTABLE: Final = (Condition.STOPPED, Condition.HUNG)
+NOT_EXAMINED: Final = (Condition.UNVISITED, Condition.UNEXAMINED, Condition.UNMANAGED)
+INTACT: Final = (*RUNNING, *STARTABLE)
+ADDRESS: Final = "ADDRESS"
+"""The placeholder for an address that only the operator knows."""
+
+
+class Case:
+    def __init__(self, facts: Facts, answers: Answers) -> None:
+        self.facts = facts
+        self.answers = answers
+        self.conditions = [(member, condition_of(member, facts, answers)) for member in facts.members]
+        self.quorum = quorum_of(len(facts.voters))
+
+    def having(self, *conditions: Condition) -> list[MemberFacts]:
+        return [member for member, condition in self.conditions if condition in conditions]
+
+    def have_quorum(self, *conditions: Condition) -> bool:
+        return sum(not member.is_learner for member in self.having(*conditions)) >= self.quorum
+
+    @property
+    def can_serve(self) -> bool:
+        """Whether it has a quorum, or a start is enough for one."""
+        return self.facts.has_quorum or self.have_quorum(*INTACT)
+
+    @property
+    def lost(self) -> list[MemberFacts]:
+        """The members whose hosts are unreachable or blank."""
+        return self.having(Condition.ABSENT, Condition.BLANK)
+
+
+def names_of(members: Sequence[MemberFacts]) -> tuple[str, ...]:
+    return tuple(member.name for member in members)
+
+
+def gone_flag(members: Sequence[MemberFacts]) -> tuple[str, ...]:
+    return option("gone", *names_of(members))

@@ -1,0 +1,124 @@
+"""`Situation`: what is wrong with a cluster, and the way out."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.table.actions import Operate, RecoveryAction
+
+RECOVER: Final = "balsadm recover"
+
+
+class SituationId(StrEnum):
+    """The values appear in JSON output, and are the last part of the text ID `situation.VALUE`."""
+
+    OPERATION_RUNNING = "operation-running"
+    INTERRUPTED = "interrupted"
+    INTERRUPTED_ABSENT = "interrupted-absent"
+    NOT_FOUND = "not-found"
+    NOT_STARTABLE = "not-startable"
+    SCALED_DOWN = "scaled-down"
+    TWO_HISTORIES = "two-histories"
+    WRITES_ELSEWHERE = "writes-elsewhere"
+    CLONE = "clone"
+    ADDRESS_CHANGED = "address-changed"
+    CERTIFICATES = "certificates"
+    STOPPED = "stopped"
+    FAILED = "failed"
+    BLOCKED = "blocked"
+    UNVISITED = "unvisited"
+    NO_ACCESS = "no-access"
+    CHANGED_KEY = "changed-key"
+    UNCLEAR = "unclear"
+    UNCLEAR_START = "unclear-start"
+    UNMANAGED = "unmanaged"
+    POD = "pod"
+    REJECTED = "rejected"
+    ACCESS_DENIED = "access-denied"
+    PARTITIONED = "partitioned"
+    LAGGING = "lagging"
+    NOT_LISTENING = "not-listening"
+    UNSTARTED_VOTERS = "unstarted-voters"
+    OUT_OF_REACH = "out-of-reach"
+    MAJORITY_ABSENT = "majority-absent"
+    MAJORITY_WITHOUT_DATA = "majority-without-data"
+    MORE_ELSEWHERE = "more-elsewhere"
+    ONLY_DAMAGED_DATA = "only-damaged-data"
+    BACKUP_ONLY = "backup-only"
+    FOUND_COPY = "found-copy"
+    NO_DATA = "no-data"
+    RESTORE = "restore"
+    FORCED = "forced"
+    FULL = "full"
+    CORRUPT = "corrupt"
+    WITHOUT_DATA = "without-data"
+    DIVERGENT_TIE = "divergent-tie"
+    ABSENT = "absent"
+    BLANK = "blank"
+    UNJOINED = "unjoined"
+    UNSTARTED = "unstarted"
+    ZOMBIE = "zombie"
+    FILES_DELETED = "files-deleted"
+    ONLY_LOG_DELETED = "only-log-deleted"
+    REPLACEMENT = "replacement"
+    REMOVED = "removed"
+    DISK_FULL = "disk-full"
+    HEALTHY = "healthy"
+    UNEXPLAINED = "unexplained"
+    PERSISTS = "persists"
+    """No rule returns it: `recover` has run an action, and the situation is the same."""
+
+
+class Question(StrEnum):
+    """The values are the last part of the text ID `question.VALUE`."""
+
+    NONE = ""
+    LOST = "lost"
+    ADDRESS = "address"
+    HISTORY = "history"
+    SOURCE = "source"
+    AGREE = "agree"
+    """Whether the condition of the situation's command holds."""
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """`id` and `facts` select and fill the text `situation.ID`, which ends by introducing `command`."""
+
+    id: SituationId
+    members: tuple[str, ...] = ()
+    command: str = ""
+    otherwise: str = ""
+    """For another answer, or if `command` does not help. The text says which."""
+    action: RecoveryAction | None = None
+    """What `recover` runs. None while `question` is open, and if only the operator can act."""
+    question: Question = Question.NONE
+    offer: Operate | None = None
+    """It becomes the action if the operator agrees."""
+    copies: tuple[DataCopy, ...] = ()
+    """Those between which there is a choice, the advised one first."""
+    facts: Mapping[str, object] = field(default_factory=dict)
+
+    @property
+    def fields(self) -> dict[str, object]:
+        """For its text and for JSON output."""
+        return {"id": self.id.value, "members": ", ".join(self.members), **self.facts}
+
+
+def repaired_by(action: Operate, situation_id: SituationId, *members: str, **facts: object) -> Situation:
+    return Situation(situation_id, members, action.line, action=action, facts=facts)
+
+
+def offered(action: Operate, situation_id: SituationId, *members: str) -> Situation:
+    """The action is run only after the operator has agreed to the condition in the situation's text."""
+    return Situation(situation_id, members, action.line, question=Question.AGREE, offer=action)
+
+
+def recover_with(*arguments: str) -> str:
+    """The command that answers a question."""
+    return command_line("balsadm", "recover", *arguments)
