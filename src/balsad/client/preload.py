@@ -15,8 +15,8 @@ from balsad.client.endpoints import Endpoint
 
 _LIBRARIES: Final = ("copy", "encodings.idna", "hpack", "logging", "urllib.parse")
 _CLIENT: Final = "auth cluster election lease lock maintenance namespace session tls tls_layer transaction watch"
-_TLS: Final = ("tempfile", "balsad.base.tls.faults")
-_CHAIN_VERIFIER: Final = ("balsad.base.tls.chain", "cryptography.hazmat.backends.openssl.backend")
+_TLS: Final = ("encodings.utf_16_be", "tempfile", "balsad.base.tls.faults")
+_CHAIN_VERIFIER: Final = ("balsad.base.tls.signatures", "cryptography.hazmat.backends.openssl.backend")
 """Slow to import, and without its dependency in the client-only distribution."""
 
 

@@ -16,8 +16,11 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
+
+from balsad.base.tls.der import children, content
+from balsad.base.tls.files import to_pem
 
 BOTH = (Purpose.SERVER_AUTH, Purpose.CLIENT_AUTH)
 HOST = "one.local"
@@ -30,9 +33,13 @@ _USAGES += ("key_cert_sign", "crl_sign", "encipher_only", "decipher_only")
 class Issued:
     certificate: x509.Certificate
     key: Any
+    altered: bytes = b""
+    """DER that replaces `certificate`, where the library refuses to build or load it."""
 
     @property
     def pem(self) -> bytes:
+        if self.altered:
+            return to_pem(self.altered, "CERTIFICATE")
         return self.certificate.public_bytes(serialization.Encoding.PEM)
 
     @property
@@ -57,6 +64,7 @@ def issue(
     is_ca: bool | None = False,
     path_length: int | None = None,
     extensions: Sequence[tuple[x509.ExtensionType, bool]] = (),
+    rsa_padding: padding.PSS | None = None,
 ) -> Issued:
     """Self-signed if `by` is None. `days` is the validity period, relative to today."""
     key = key or ec.generate_private_key(ec.SECP256R1())
@@ -77,7 +85,8 @@ def issue(
     for extension, is_critical in extensions:
         builder = builder.add_extension(extension, critical=is_critical)
     signer = by.key if by else key
-    return Issued(builder.sign(signer, None if isinstance(signer, ed25519.Ed25519PrivateKey) else hashes.SHA256()), key)
+    digest = None if isinstance(signer, ed25519.Ed25519PrivateKey | ed448.Ed448PrivateKey) else hashes.SHA256()
+    return Issued(builder.sign(signer, digest, rsa_padding=rsa_padding), key)
 
 
 def authority(name: str, by: Issued | None = None, **fields: Any) -> Issued:
@@ -85,6 +94,10 @@ def authority(name: str, by: Issued | None = None, **fields: Any) -> Issued:
 
 
 def _general(text: str) -> x509.GeneralName:
+    if "://" in text:
+        return x509.UniformResourceIdentifier(text)
+    if "@" in text:
+        return x509.RFC822Name(text)
     try:
         return x509.IPAddress(ipaddress.ip_address(text))
     except ValueError:
@@ -337,3 +350,144 @@ def other_host() -> Kind:
 @kind
 def ed25519_key() -> Kind:
     return _leaf("edwards", key=ed25519.Ed25519PrivateKey.generate())
+
+
+def _add(name: str, is_trusted: bool, make: Callable[..., Kind], *args: Any, **fields: Any) -> None:
+    KINDS[name] = functools.cache(
+        lambda: replace(make(name, *args, **fields), as_client=is_trusted, as_server=is_trusted)
+    )
+
+
+@functools.cache
+def rsa_key(bits: int) -> rsa.RSAPrivateKey:
+    return rsa.generate_private_key(65537, bits)
+
+
+def _der(tag: int, value: bytes) -> bytes:
+    size = len(value).to_bytes(2).lstrip(b"\0") or b"\0"
+    return bytes([tag] if len(value) < 128 else [tag, 0x80 | len(size)]) + size + value
+
+
+_RSA_DIGESTS = {"MD5": 4, "SHA1": 5, "SHA256": 11, "SHA512": 13, "SHA224": 14}
+
+
+def signed_again(issued: Issued, by: Issued, digest: str = "SHA256", **changes: bytes | None) -> Issued:
+    """The certificate with other contents of its fields (None: without it), signed by a CA with an RSA key."""
+    algorithm = bytes.fromhex(f"06092a864886f70d0101{_RSA_DIGESTS[digest]:02x}0500")
+    names = ("version", "serial", "algorithm", "issuer", "validity", "subject", "key", "extensions")
+    fields = b""
+    for name, (tag, value) in zip(names, children(content(issued.certificate.tbs_certificate_bytes)), strict=True):
+        if (changed := {"algorithm": algorithm, **changes}.get(name, value)) is not None:
+            fields += _der(tag, changed)
+    signed = _der(0x30, fields)
+    signature = by.key.sign(signed, padding.PKCS1v15(), getattr(hashes, digest)())
+    return replace(issued, altered=_der(0x30, signed + _der(0x30, algorithm) + _der(0x03, b"\0" + signature)))
+
+
+def _altered(name: str, place: int, digest: str = "SHA256", **changes: bytes | None) -> Kind:
+    """A leaf (0), an intermediate CA (1) and a root (2), of which one is signed again."""
+    root = authority(f"{name} root", key=rsa_key(2048))
+    middle = authority(f"{name} ca", root, key=rsa_key(2048))
+    chain = [issue(name, middle), middle, root]
+    chain[place] = signed_again(chain[place], root, digest, **changes)
+    return Kind((chain[0], chain[1]), (chain[2],))
+
+
+def _common_name(tag: int, value: bytes) -> bytes:
+    return _der(0x31, _der(0x30, b"\x06\x03\x55\x04\x03" + _der(tag, value)))
+
+
+_add("md5_leaf", False, _altered, 0, "MD5")
+_add("sha1_leaf", False, _altered, 0, "SHA1")
+_add("sha1_intermediate", False, _altered, 1, "SHA1")
+_add("sha1_root", True, _altered, 2, "SHA1")
+_add("sha224_leaf", False, _altered, 0, "SHA224")
+_add("sha512_leaf", True, _altered, 0, "SHA512")
+_add("negative_serial", False, _altered, 0, serial=b"\x85")
+_add("negative_serial_of_intermediate", False, _altered, 1, serial=b"\x85")
+_add("zero_serial", True, _altered, 0, serial=b"\0")
+_add("v1_root", True, _altered, 2, version=None, extensions=None)
+_add("v1_intermediate", False, _altered, 1, version=None, extensions=None)
+_add("issuer_case", False, _altered, 0, issuer=_common_name(0x0C, b"ISSUER_CASE ca"))
+_add("issuer_type", False, _altered, 0, issuer=_common_name(0x14, b"issuer_type ca"))
+_add("invalid_printable_string", False, _altered, 0, subject=_common_name(0x13, b"a_b"))
+_add("asterisk_in_printable_string", True, _altered, 0, subject=_common_name(0x13, b"*.b"))
+
+
+def _below_root(name: str, leaf_names: Sequence[str] = (), **root_fields: Any) -> Kind:
+    root = authority(f"{name} ca", **root_fields)
+    return Kind((issue(name, root, names=(HOST, "127.0.0.1", *leaf_names)),), (root,))
+
+
+def _pss(name: str, salt_bytes: int) -> Kind:
+    root = authority(f"{name} ca", key=rsa_key(2048))
+    return Kind((issue(name, root, rsa_padding=padding.PSS(padding.MGF1(hashes.SHA256()), salt_bytes)),), (root,))
+
+
+def _forged(name: str) -> Kind:
+    return Kind((issue(name, authority(f"{name} ca")),), (authority(f"{name} ca"),))
+
+
+_add("forged_signature", False, _forged)
+_add("root_without_basic_constraints", False, _below_root, is_ca=None, usage=("key_cert_sign",))
+_add("root_for_code_signing", False, _below_root, purposes=(Purpose.CODE_SIGNING,))
+_add(
+    "intermediate_on_other_curve",
+    False,
+    lambda name: _below_intermediate(name, (), (), key=ec.generate_private_key(ec.SECP256K1())),
+)
+_add("short_key", True, lambda name: _leaf(name, key=rsa_key(1024)))
+_add("short_key_of_root", True, lambda name: _below_root(name, key=rsa_key(1024)))
+_add("short_key_of_intermediate", True, lambda name: _below_intermediate(name, (), (), key=rsa_key(1024)))
+_add("ed448_intermediate", False, lambda name: _below_intermediate(name, (), (), key=ed448.Ed448PrivateKey.generate()))
+_add("pss_signature", True, _pss, 32)
+_add("pss_signature_with_other_salt", False, _pss, 40)
+_add("critical_ocsp_no_check", False, _leaf, extensions=((x509.OCSPNoCheck(), True),))
+_add("invalid_uri", False, _below_root, ["https://a..b/"])
+_add("spiffe_uri", True, _below_root, ["spiffe://cluster.local/ns/a"])
+
+
+def _bounded(name: str, leaf_name: str, *, permitted: Any = None, excluded: Any = None, critical: bool = True) -> Kind:
+    bounds = x509.NameConstraints(permitted and [permitted], excluded and [excluded])
+    return _below_root(name, [leaf_name], extensions=((bounds, critical),))
+
+
+_URI, _EMAIL = x509.UniformResourceIdentifier("b.test"), x509.RFC822Name("b.test")
+_LOOPBACK, _DIRECTORY = x509.IPAddress(ipaddress.ip_network("127.0.0.0/24")), x509.DirectoryName(name_of("other"))
+_add("wildcard_over_excluded_name", False, _bounded, "*.b.test", excluded=x509.DNSName("a.b.test"))
+_add("wildcard_far_above_excluded_name", True, _bounded, "*.b.test", excluded=x509.DNSName("c.a.b.test"))
+_add("subdomain_of_excluded_uri", False, _bounded, "https://a.b.test:1/", excluded=_URI)
+_add("subdomain_of_permitted_uri", True, _bounded, "https://a.b.test/", permitted=_URI)
+_add("subdomain_of_excluded_email", False, _bounded, "x@a.b.test", excluded=_EMAIL)
+_add("permitted_email", True, _bounded, "x@B.test", permitted=_EMAIL)
+_add("uri_with_address_below_constraints", False, _bounded, "https://127.0.0.1/", excluded=_EMAIL)
+_add("trailing_dot_below_constraints", False, _bounded, "a.test.", excluded=_EMAIL)
+_add("permitted_address", True, _bounded, "127.0.0.2", permitted=_LOOPBACK)
+_add("address_out_of_bounds", False, _bounded, "127.0.1.2", permitted=_LOOPBACK)
+_add("critical_directory_constraint", False, _bounded, "a.test", excluded=_DIRECTORY)
+_add("directory_constraint", True, _bounded, "a.test", excluded=_DIRECTORY, critical=False)
+
+
+def _below_intermediate(name: str, of_ca: Sequence[Any], of_leaf: Sequence[Any], **ca_fields: Any) -> Kind:
+    root = authority(f"{name} root")
+    middle = authority(f"{name} ca", root, extensions=[(extension, True) for extension in of_ca], **ca_fields)
+    return Kind((issue(name, middle, extensions=[(extension, False) for extension in of_leaf]), middle), (root,))
+
+
+_FIRST, _SECOND, _ANY = (
+    x509.CertificatePolicies([x509.PolicyInformation(x509.ObjectIdentifier(policy), None)])
+    for policy in ("1.2.3", "1.2.4", "2.5.29.32.0")
+)
+_REQUIRED = x509.PolicyConstraints(0, None)
+_MAPPING = x509.UnrecognizedExtension(x509.ObjectIdentifier("2.5.29.33"), bytes.fromhex("300a300806022a0306022a04"))
+_add("required_policy_missing", False, _below_intermediate, [_REQUIRED, _FIRST], [])
+_add("required_policy_present", True, _below_intermediate, [_REQUIRED, _FIRST], [_FIRST])
+_add("required_policy_differs", False, _below_intermediate, [_REQUIRED, _FIRST], [_SECOND])
+_add("required_policy_mapped", True, _below_intermediate, [_REQUIRED, _FIRST, _MAPPING], [_SECOND])
+_add("required_policy_mapped_away", False, _below_intermediate, [_REQUIRED, _FIRST, _MAPPING], [_FIRST])
+_add("required_policy_any", True, _below_intermediate, [_REQUIRED, _FIRST], [_ANY])
+_add("required_policy_any_inhibited", False, _below_intermediate, [_REQUIRED, _ANY, x509.InhibitAnyPolicy(0)], [_ANY])
+_add("policy_required_after_one", False, _below_intermediate, [x509.PolicyConstraints(1, None)], [])
+_add("policy_required_after_two", True, _below_intermediate, [x509.PolicyConstraints(2, None)], [])
+_add("policy_required_by_leaf", False, _below_intermediate, [], [_REQUIRED])
+_add("policy_required_by_root", True, _below_root, extensions=((_REQUIRED, True),))

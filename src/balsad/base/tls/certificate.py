@@ -1,4 +1,4 @@
-"""Minimal certificate parser, for the fields that determine whether OpenSSL or our own verifier is used.
+"""Minimal certificate parser. `link` adds the fields and checks that the verification of a chain needs.
 
     Certificate { TBSCertificate { [0] { version } serial algorithm issuer validity subject key ..
                                    [3] { extensions } } .. }
@@ -21,6 +21,7 @@ from balsad.base.tls.der import (
     OCTET_STRING,
     SEQUENCE,
     DerError,
+    content,
     element,
     enter,
     integer,
@@ -30,11 +31,11 @@ from balsad.base.tls.names import PeerCertificate
 ANY_PURPOSE: Final = b"\x55\x1d\x25\x00"
 _VERSION: Final = 0xA0
 _EXTENSIONS: Final = 0xA3
-_SUBJECT_KEY: Final = b"\x55\x1d\x0e"
-_KEY_USAGE: Final = b"\x55\x1d\x0f"
-_ALTERNATIVE_NAMES: Final = b"\x55\x1d\x11"
-_AUTHORITY_KEY: Final = b"\x55\x1d\x23"
-_PURPOSES: Final = b"\x55\x1d\x25"
+SUBJECT_KEY: Final = b"\x55\x1d\x0e"
+KEY_USAGE: Final = b"\x55\x1d\x0f"
+ALTERNATIVE_NAMES: Final = b"\x55\x1d\x11"
+AUTHORITY_KEY: Final = b"\x55\x1d\x23"
+PURPOSES: Final = b"\x55\x1d\x25"
 _NETSCAPE_TYPE: Final = b"\x60\x86\x48\x01\x86\xf8\x42\x01\x01"
 _RSA: Final = b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01"
 _COMMON_NAME: Final = b"\x06\x03\x55\x04\x03"
@@ -47,29 +48,34 @@ _AUTHORITY_SERIAL: Final = 0x82
 class Certificate:
     """A certificate's names, number and extensions."""
 
-    __slots__ = ("_extensions", "_key", "der", "issuer", "serial", "subject")
-
     def __init__(self, der: bytes) -> None:
         """Raises: DerError."""
         self.der = der
         at, end = enter(der, 0, len(der))
         at, end = enter(der, at, end)
         tag, start, after = element(der, at, end)
+        self.version = 1
         if tag == _VERSION:
+            self.version += integer(der, *enter(der, start, after, INTEGER))
             start, after = enter(der, after, end, INTEGER)
         self.serial = integer(der, start, after)
-        _, after = enter(der, after, end)  # the algorithm
+        start, after = enter(der, after, end)
+        self.algorithm = der[start:after]
         start, after = enter(der, after, end)
         self.issuer = der[start:after]
-        _, after = enter(der, after, end)  # the validity period
+        start, after = enter(der, after, end)
+        self.validity = der[start:after]
         start, after = enter(der, after, end)
         self.subject = der[start:after]
-        start, after = enter(der, after, end)
-        self._key = der[start:after]
-        self._extensions: dict[bytes, bytes] = {}
+        start = after
+        _, after = enter(der, start, end)
+        self.public_key = der[start:after]
+        self.critical: set[bytes] = set()
+        self.has_duplicate_extension = False
+        self.extensions: dict[bytes, bytes] = {}
         while after < end:
             tag, start, after = element(der, after, end)
-            if tag == _EXTENSIONS:
+            if tag == _EXTENSIONS and self.version >= 3:
                 self._read_extensions(*enter(der, start, after))
 
     def _read_extensions(self, at: int, end: int) -> None:
@@ -80,13 +86,24 @@ class Certificate:
             kind = der[name:after]
             tag, start, after = element(der, after, at)
             if tag == BOOLEAN:
+                if any(der[start:after]):
+                    self.critical.add(kind)
                 start, after = enter(der, after, at, OCTET_STRING)
-            self._extensions[kind] = der[start:after]
+            self.has_duplicate_extension |= kind in self.extensions
+            self.extensions[kind] = der[start:after]
+
+    def signed_part_and_signature(self) -> tuple[bytes, bytes]:
+        der = self.der
+        signed_start, end = enter(der, 0, len(der))
+        _, signed_end = enter(der, signed_start, end)
+        _, after = enter(der, signed_end, end)
+        start, after = enter(der, after, end, BIT_STRING)
+        return der[signed_start:signed_end], der[start + 1 : after]
 
     @property
     def rsa_bits(self) -> int:
         """The length of its RSA key; 0 for a key of another kind."""
-        key = self._key
+        key = content(self.public_key)
         start, after = enter(key, 0, len(key))
         if _RSA not in key[start:after]:
             return 0
@@ -97,7 +114,7 @@ class Certificate:
     @property
     def key_usage(self) -> int | None:
         """The first eight bits of the key usage, digitalSignature highest; None without this extension."""
-        extension = self._extensions.get(_KEY_USAGE)
+        extension = self.extensions.get(KEY_USAGE)
         if extension is None:
             return None
         start, after = enter(extension, 0, len(extension), BIT_STRING)
@@ -106,7 +123,7 @@ class Certificate:
     @property
     def purposes(self) -> list[bytes]:
         """The extended key usage, as the bytes of object identifiers."""
-        extension = self._extensions.get(_PURPOSES, b"\x30\x00")
+        extension = self.extensions.get(PURPOSES, b"\x30\x00")
         at, end = enter(extension, 0, len(extension))
         purposes = []
         while at < end:
@@ -116,19 +133,19 @@ class Certificate:
 
     @property
     def has_netscape_type(self) -> bool:
-        return _NETSCAPE_TYPE in self._extensions
+        return _NETSCAPE_TYPE in self.extensions
 
     @property
     def subject_key(self) -> bytes:
         """The subject key identifier; empty if there is none."""
-        extension = self._extensions.get(_SUBJECT_KEY, b"\x04\x00")
+        extension = self.extensions.get(SUBJECT_KEY, b"\x04\x00")
         start, after = enter(extension, 0, len(extension), OCTET_STRING)
         return extension[start:after]
 
     @property
     def authority_key(self) -> tuple[bytes, int | None]:
         """The authority key identifier: key id and serial number, as far as given."""
-        extension = self._extensions.get(_AUTHORITY_KEY, b"\x30\x00")
+        extension = self.extensions.get(AUTHORITY_KEY, b"\x30\x00")
         at, end = enter(extension, 0, len(extension))
         key, serial = b"", None
         while at < end:
@@ -142,7 +159,7 @@ class Certificate:
     @property
     def names(self) -> PeerCertificate:
         """Common name and alternative names, in the form of `getpeercert`."""
-        extension = self._extensions.get(_ALTERNATIVE_NAMES, b"\x30\x00")
+        extension = self.extensions.get(ALTERNATIVE_NAMES, b"\x30\x00")
         at, end = enter(extension, 0, len(extension), SEQUENCE)
         names = []
         while at < end:

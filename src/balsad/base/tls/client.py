@@ -5,10 +5,9 @@ from __future__ import annotations
 import ssl
 from collections.abc import Callable
 
-from balsad.base.tls.context import TrustContext
+from balsad.base.tls.context import SHA1_WARNING, TrustContext
 from balsad.base.tls.files import load_cas, load_pair
 from balsad.base.tls.names import AllowedNames
-from balsad.base.tls.verifier import verifier_for
 
 
 def client_context(
@@ -19,6 +18,10 @@ def client_context(
     Raises: OSError for a file that cannot be read; ssl.SSLError, with the reason, for an unusable one.
     """
     context = dialing_context(cacert, lambda ssl_context: load_pair(ssl_context, cert, key) if cert or key else None)
+    if context.allows_sha1:
+        import logging
+
+        logging.getLogger(__name__).warning(SHA1_WARNING.format(cert))
     if insecure_skip_verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -28,7 +31,7 @@ def client_context(
 
 def dialing_context(
     trusted_ca_file: str, prepare: Callable[[ssl.SSLContext], None], allowed: AllowedNames | None = None
-) -> ssl.SSLContext:
+) -> TrustContext:
     """A client context that trusts this file's CAs, or the system's without a file.
 
     `prepare` applies all other settings, also to contexts that continue a handshake for it.
@@ -52,5 +55,5 @@ def dialing_context(
     else:
         context.load_default_certs(ssl.Purpose.SERVER_AUTH)
     prepare(context)
-    context.trust(verifier_for(trusted_ca_file, of_clients=False), plain, allowed)
+    context.trust(plain, allowed)
     return context

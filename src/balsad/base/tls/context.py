@@ -3,7 +3,7 @@
     ┌ OpenSSL ──────────────────────────────────────────────────────────────────────────┐
     │ hello .. Certificate arrives ─────> verify by the context's trust store ─> finished │
     └───────────────────│────────────────────────^──────────────────────────────────────┘
-                        v                        │ the same context: OpenSSL decides
+                        v                        │ the same context: OpenSSL verifies the signatures
              TrustContext inspects it ───────────┤ one that trusts this leaf: it is accepted
                                                  └ one that rejects this leaf: it is refused, with an alert
 
@@ -11,27 +11,42 @@ Python's `ssl` has no setting for custom certificate checks. But it has a callba
 OpenSSL processes it, and a connection may change its context, as servers do for SNI. So the decision is passed on as a
 trust store, and OpenSSL does the rest: verifying key possession, the alert, the end of the handshake.
 
+A connection that passed no Certificate message to the callback, as in a resumed session, is checked by the same rule at
+the end of its handshake.
+
 Names are compared here, too: OpenSSL requires two dots after a wildcard, Go accepts `*.local`.
 """
 
 from __future__ import annotations
 
 import _ssl
+import os
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from contextvars import ContextVar
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.base.tls.certificate import Certificate
+from balsad.base.tls.algorithms import relies_on_sha1
+from balsad.base.tls.certificate import Certificate, readable
+from balsad.base.tls.chain import EXPIRED, UNKNOWN_AUTHORITY, WRONG_PURPOSE
 from balsad.base.tls.der import DerError
-from balsad.base.tls.files import as_file, to_pem
+from balsad.base.tls.files import (
+    RSA_BITS_SAFE,
+    as_file,
+    certificates_in_directories,
+    certificates_of,
+    key_bits,
+    lower_security_level,
+    system_trust_file,
+    to_pem,
+)
 from balsad.base.tls.names import NAME_REFUSED, AllowedNames, host_refusal, is_for_host
+from balsad.base.tls.verifier import Verdict, Verifier
 
 if TYPE_CHECKING:
     import socket
-
-    from balsad.base.tls.verifier import Verifier
 
 ACCEPTED: Final[ContextVar[socket.socket | None]] = ContextVar("ACCEPTED", default=None)
 """The socket of a connection that is being accepted. Alerts are written to it directly, as event loops drop them."""
@@ -41,7 +56,8 @@ DIALED: Final[ContextVar[list[socket.socket] | None]] = ContextVar("DIALED", def
 context have other sockets."""
 
 HAS_MESSAGES: Final = hasattr(ssl.SSLContext, "_msg_callback")
-"""Whether this Python has the callback for handshake messages; without it OpenSSL decides."""
+"""Whether this Python has the callback for handshake messages; without it OpenSSL must accept a chain too."""
+SHA1_WARNING: Final = "accepting insecure SHA-1 signatures, because the certificate {} has one: have it reissued"
 
 _NATIVE: Final = vars(_ssl._SSLContext)
 _NATIVE_SETTINGS: Final = ("options", "verify_flags", "verify_mode", "minimum_version", "maximum_version")
@@ -53,6 +69,10 @@ _NO_COMPRESSION: Final = 1 << 32 | 1 << 33
 """OpenSSL's SSL_OP_NO_TX_CERTIFICATE_COMPRESSION and _RX_: compressed certificates cannot be read here."""
 _HOSTNAME_MISMATCH: Final = 62
 _NO_REASON: Final = 1
+_REJECTED: Final = 28
+_COMMON_REFUSALS: Final = (UNKNOWN_AUTHORITY, EXPIRED, WRONG_PURPOSE)
+"""OpenSSL has a specific alert and error for these. If it does not object, the end of the handshake fails."""
+_DER: Final = 2  # _ssl.ENCODING_DER
 _TRUSTED_MAX: Final = 200
 _CLIENT_AND_SERVER: Final = b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x02\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01"
 # OpenSSL's appendix to a certificate: purposes for which it is trusted or rejected. Source: X509_CERT_AUX.
@@ -65,6 +85,7 @@ class _CertificateCheck:
 
     is_checked = False
     refusal = ""
+    refusal_code = _REJECTED
 
 
 class TlsObject(_CertificateCheck, ssl.SSLObject):
@@ -80,13 +101,12 @@ class TlsObject(_CertificateCheck, ssl.SSLObject):
             raise
         except ssl.SSLError as error:
             self._send_alert()
-            _explain(error, self.refusal)
+            _explain(error, self)
             raise
         self.socket = self.outgoing = None
-        _require_check(self, self.context)
+        _require_trust(self)
         if self.version() == "TLSv1.3":
-            # OpenSSL would call `_on_message` twice for each record. Only older versions can renegotiate, and so
-            # present another certificate.
+            # OpenSSL would call `_on_message` twice for each record.
             self.context = _established_context()
 
     def bypass_wrappers(self) -> None:
@@ -110,9 +130,9 @@ class TlsSocket(_CertificateCheck, ssl.SSLSocket):
         try:
             super().do_handshake(block)
         except ssl.SSLError as error:
-            _explain(error, self.refusal)
+            _explain(error, self)
             raise
-        _require_check(self, self.context)
+        _require_trust(self)
 
 
 class TrustContext(ssl.SSLContext):
@@ -120,32 +140,61 @@ class TrustContext(ssl.SSLContext):
 
     sslobject_class = TlsObject
     sslsocket_class = TlsSocket
+    allows_sha1 = False
+    """Whether our own certificate is signed with SHA-1. Then those of the rest of its cluster probably are, too."""
+    _is_enabled = False
+    _has_callback = False
     _verifier: Verifier | None = None
+    _roots: tuple[bytes, ...] = ()
+    _root_directories = ""
     _plain: Callable[[], ssl.SSLContext]
     _names_count = False
     _allowed: AllowedNames | None = None
     _trusting: ssl.SSLContext | None = None
 
-    def trust(
-        self, verifier: Verifier, plain: Callable[[], ssl.SSLContext], allowed: AllowedNames | None = None
-    ) -> None:
-        """Have certificates checked by this verifier; `plain` makes a context like this one that trusts no CA yet.
+    def trust(self, plain: Callable[[], ssl.SSLContext], allowed: AllowedNames | None = None) -> None:
+        """Enable the checks. `plain` makes a context like this one that trusts no CA yet.
 
         `allowed`: the names of which a certificate must have one.
         """
         self.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        self.options |= ssl.OP_NO_RENEGOTIATION
+        self._is_enabled = True
+        self._allowed = allowed
+        if any(0 < key_bits(root) < RSA_BITS_SAFE for root in self._roots):
+            lower_security_level(self, 1)  # OpenSSL would not present our own certificate if such a CA issued it.
         if not HAS_MESSAGES:
             return
         if ssl.OPENSSL_VERSION_INFO >= (3, 2):
             self.options |= _NO_COMPRESSION
         self._names_count = super().check_hostname
         ssl.SSLContext.check_hostname.__set__(self, False)  # type: ignore[attr-defined]
-        self._verifier = verifier
+        self._has_callback = True
         self._plain = plain
-        self._allowed = allowed
         self._trusted: set[bytes] = set()
         # Not through the property of `ssl`, which converts the numbers of each message to enum members.
         _NATIVE["_msg_callback"].__set__(self, self._on_message)
+
+    # The verifier trusts what is loaded into the context, whoever loads it.
+
+    def load_verify_locations(self, cafile: Any = None, capath: Any = None, cadata: Any = None) -> None:
+        super().load_verify_locations(cafile, capath, cadata)
+        self._add_roots(os.fsdecode(cafile or ""), os.fsdecode(capath or ""))
+
+    def set_default_verify_paths(self) -> None:
+        super().set_default_verify_paths()
+        paths = ssl.get_default_verify_paths()
+        self._add_roots(system_trust_file(), os.environ.get(paths.openssl_capath_env, paths.openssl_capath))
+
+    def _add_roots(self, file: str, directories: str) -> None:
+        self._roots += tuple(certificates_of(file))
+        self._root_directories += os.pathsep + directories
+        self._verifier = None
+
+    def load_cert_chain(self, certfile: Any, keyfile: Any = None, password: Any = None) -> None:
+        super().load_cert_chain(certfile, keyfile, password)
+        self.allows_sha1 = relies_on_sha1(readable(certificates_of(certfile)))
+        self._verifier = None
 
     def __setattr__(self, name: str, value: object) -> None:
         # The setters of `ssl` recurse without end once gevent or eventlet has replaced `ssl.SSLContext`.
@@ -156,16 +205,16 @@ class TrustContext(ssl.SSLContext):
 
     def prepare(self) -> None:
         """Load the files for special certificates now: later, during a renewal, they may not fit together."""
-        if self._verifier is not None:
+        if self._has_callback:
             self._trusting = self._plain()
 
     @property
     def check_hostname(self) -> bool:
-        return self._names_count if self._verifier is not None else super().check_hostname
+        return self._names_count if self._has_callback else super().check_hostname
 
     @check_hostname.setter
     def check_hostname(self, wanted: bool) -> None:
-        if self._verifier is not None:
+        if self._has_callback:
             self._names_count = wanted
             if wanted and self.verify_mode == ssl.CERT_NONE:
                 self.verify_mode = ssl.CERT_REQUIRED  # as in the standard library
@@ -191,24 +240,48 @@ class TrustContext(ssl.SSLContext):
     def _on_message(self, connection: Any, direction: str, version: int, kind: int, message: int, data: bytes) -> None:
         if message != _CERTIFICATE or kind != _HANDSHAKE or direction != "read" or connection is None:
             return
-        connection.is_checked = True
         if self.verify_mode == ssl.CERT_NONE:
             return
-        try:
+        # After an error OpenSSL continues by its own rules, and `_require_trust` has the last word.
+        with suppress(DerError, IndexError, OSError):
             shown = _certificates(data, version >= _TLS_13)
-            host = connection.server_hostname if self._names_count else ""
-            names = Certificate(shown[0]).names if shown and (host or self._allowed) else {}
-            if names and host and not is_for_host(names, host):
-                connection.refusal = host_refusal(names, host)
-            elif names and self._allowed and not self._allowed.has(names):
-                connection.refusal = NAME_REFUSED
-            if connection.refusal:
-                connection.context = self._with(shown[0], _REJECT)
-            elif shown and self._verifier is not None and self._verifier.accepts(shown):
+            if not shown:
+                return
+            verdict = self._check(connection, shown)
+            if not verdict.refusal and verdict.is_complete:
                 connection.context = self._context_trusting(shown[0])
-        except (DerError, IndexError, OSError):
-            # OpenSSL will report the error, or accept it by its own rules. The name must have been compared anyway.
-            connection.is_checked = not self._names_count
+            elif verdict.refusal and verdict.refusal not in _COMMON_REFUSALS:
+                connection.context = rejecting = TrustContext(self.protocol)
+                _add(rejecting, shown[0], _REJECT)
+
+    def _check(self, connection: Any, shown: tuple[bytes, ...], *, needs_signatures: bool = False) -> Verdict:
+        """Decide on the peer's names and chain, and record the result in the connection. Raises: DerError."""
+        host = connection.server_hostname if self._names_count else ""
+        names = Certificate(shown[0]).names if host or self._allowed else {}
+        if host and not is_for_host(names, host):
+            verdict, connection.refusal_code = Verdict(host_refusal(names, host)), _HOSTNAME_MISMATCH
+        elif self._allowed and not self._allowed.has(names):
+            verdict, connection.refusal_code = Verdict(NAME_REFUSED), _NO_REASON
+        else:
+            if self._verifier is None:
+                roots = [*self._roots, *self.get_ca_certs(True), *certificates_in_directories(self._root_directories)]
+                self._verifier = Verifier(roots, of_clients=connection.server_side, allows_sha1=self.allows_sha1)
+            verdict = self._verifier.verify(shown, needs_signatures=needs_signatures)
+        connection.is_checked, connection.refusal = True, verdict.refusal
+        return verdict
+
+    def check_established(self, connection: Any) -> None:
+        """Check a connection whose certificates the callback has not seen."""
+        if not self._is_enabled or self.verify_mode == ssl.CERT_NONE:
+            return
+        shown = presented_chain(connection)
+        if not shown and self.verify_mode == ssl.CERT_OPTIONAL:
+            return
+        connection.refusal = "malformed certificate"
+        with suppress(DerError, IndexError):
+            verdict = self._check(connection, shown, needs_signatures=connection.session_reused)
+            if connection.session_reused and connection.server_side and not verdict.is_complete:
+                connection.refusal = "a resumed session cannot be verified without the package cryptography"
 
     def _context_trusting(self, leaf: bytes) -> ssl.SSLContext:
         """A context whose trust store holds the leaves that the verifier has accepted, and nothing else."""
@@ -216,14 +289,10 @@ class TrustContext(ssl.SSLContext):
             self._trusting = self._plain()
             self._trusted.clear()
         if leaf not in self._trusted:
+            lower_security_level(self._trusting, 1)  # Level 2 refuses RSA keys that Go accepts.
             _add(self._trusting, leaf, _TRUST)
             self._trusted.add(leaf)
         return self._trusting
-
-    def _with(self, leaf: bytes, mark: bytes) -> ssl.SSLContext:
-        context = self._plain()
-        _add(context, leaf, mark)
-        return context
 
 
 @cache
@@ -255,22 +324,32 @@ def _certificates(message: bytes, has_extensions: bool) -> tuple[bytes, ...]:
     return tuple(encoded)
 
 
-def _explain(error: ssl.SSLError, refusal: str) -> None:
+def presented_chain(connection: Any) -> tuple[bytes, ...]:
+    """All certificates that the other side has sent, its own first."""
+    # Public in Python only since 3.13.
+    get_chain = getattr(getattr(connection, "_sslobj", None), "get_unverified_chain", None)
+    if get_chain is not None and (chain := get_chain()):
+        return tuple(certificate.public_bytes(_DER) for certificate in chain)
+    leaf = connection.getpeercert(True)
+    return (leaf,) if leaf else ()
+
+
+def _explain(error: ssl.SSLError, check: _CertificateCheck) -> None:
     """Put the real reason into the error of a certificate that was rejected here."""
-    if refusal and isinstance(error, ssl.SSLCertVerificationError):
-        error.verify_code = _NO_REASON if refusal == NAME_REFUSED else _HOSTNAME_MISMATCH
-        error.verify_message = refusal
-        error.strerror = f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {refusal}"
+    if check.refusal and check.refusal not in _COMMON_REFUSALS and isinstance(error, ssl.SSLCertVerificationError):
+        _with_refusal(error, check)
 
 
-def _require_check(connection: Any, context: ssl.SSLContext) -> None:
-    """Refuse a server whose name was not compared, whatever the reason. Raises: SSLCertVerificationError."""
-    if (
-        isinstance(context, TrustContext)
-        and context.check_hostname
-        and context.verify_mode != ssl.CERT_NONE
-        and not connection.server_side
-        and not connection.is_checked
-        and not connection.session_reused
-    ):
-        raise ssl.SSLCertVerificationError(1, "certificate verify failed: it could not be compared with the name")
+def _with_refusal(error: ssl.SSLCertVerificationError, check: _CertificateCheck) -> ssl.SSLCertVerificationError:
+    error.library, error.reason = "SSL", "CERTIFICATE_VERIFY_FAILED"
+    error.verify_code, error.verify_message = check.refusal_code, check.refusal
+    error.strerror = f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {check.refusal}"
+    return error
+
+
+def _require_trust(connection: TlsObject | TlsSocket) -> None:
+    """Fail a handshake that OpenSSL has completed, unless the rule accepts it too. Raises: SSLCertVerificationError."""
+    if not connection.is_checked and isinstance(connection.context, TrustContext):
+        connection.context.check_established(connection)
+    if connection.refusal:
+        raise _with_refusal(ssl.SSLCertVerificationError(1, connection.refusal), connection)

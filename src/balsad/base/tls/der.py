@@ -41,3 +41,19 @@ def enter(data: bytes, at: int, end: int, tag: int = SEQUENCE) -> tuple[int, int
 
 def integer(data: bytes, start: int, after: int) -> int:
     return int.from_bytes(data[start:after], "big", signed=True)
+
+
+def content(data: bytes) -> bytes:
+    """The content of the first element. Raises: DerError."""
+    _, start, after = element(data, 0, len(data))
+    return data[start:after]
+
+
+def children(data: bytes) -> list[tuple[int, bytes]]:
+    """The tag and content of each element in the content of a sequence or set. Raises: DerError."""
+    elements = []
+    at = 0
+    while at < len(data):
+        tag, start, at = element(data, at, len(data))
+        elements.append((tag, data[start:at]))
+    return elements

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, NoReturn
 
 from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.der import DerError
-from balsad.base.tls.files import TlsFileError, as_file
+from balsad.base.tls.files import TlsFileError, as_file, lower_security_level
 
 _BLOCK: Final = re.compile(rb"^-----BEGIN ([^\n]*?)-----\n(.*?)^-----END \1-----", re.DOTALL | re.MULTILINE)
 _CERTIFICATES: Final = ("CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE")
@@ -55,13 +55,7 @@ def load_repaired_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -
     _check_key(key_file, cleaned[1], key)
     with as_file(cleaned[0]) as cert_path, as_file(cleaned[1]) as key_path:
         try:
-            try:
-                context.load_cert_chain(cert_path, key_path, "")
-            except ssl.SSLError as weak:
-                if weak.reason not in _WEAK:
-                    raise
-                _allow_weak_certificate(context)
-                context.load_cert_chain(cert_path, key_path, "")
+            _load_even_if_weak(context, cert_path, key_path)
         except (OSError, ValueError) as again:
             reason = getattr(again, "reason", None) or ""
             if reason == "KEY_VALUES_MISMATCH":
@@ -69,13 +63,17 @@ def load_repaired_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -
             _fail(f"tls: failed to parse {cert_file} and {key_file}: {_words(again)}", again, reason)
 
 
-def _allow_weak_certificate(context: ssl.SSLContext) -> None:
-    """Lower OpenSSL's security level for our own certificate. As in Go, the peer decides whether to accept it.
-
-    The cipher suites stay the same, and certificates of others are checked by `chain`, without regard to the level.
-    """
-    suites = [suite["name"] for suite in context.get_ciphers() if suite["protocol"] != "TLSv1.3"]
-    context.set_ciphers(":".join([*suites, "@SECLEVEL=0"]))
+def _load_even_if_weak(context: ssl.SSLContext, cert_path: str, key_path: str) -> None:
+    """Lower OpenSSL's security level as far as our own certificate needs. As in Go, the peer decides on it."""
+    for level in range(context.security_level, -1, -1):
+        lower_security_level(context, level)
+        try:
+            context.load_cert_chain(cert_path, key_path, "")
+        except ssl.SSLError as error:
+            if error.reason not in _WEAK or level == 0:
+                raise
+        else:
+            return
 
 
 def weakness(cert_file: str, key_file: str) -> str:

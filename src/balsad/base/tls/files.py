@@ -16,7 +16,9 @@ from typing import Final, NoReturn
 from balsad.base.tls.certificate import Certificate
 from balsad.base.tls.der import DerError
 
-RSA_BITS_MIN: Final = 2048
+RSA_BITS_MIN: Final = 1024
+"""Go's minimum."""
+RSA_BITS_SAFE: Final = 2048
 """OpenSSL's minimum at the security level that Python sets."""
 _SYSTEM_FILES: Final = (
     "/etc/ssl/certs/ca-certificates.crt",
@@ -71,8 +73,28 @@ def system_trust_file() -> str:
     return own or next((path for path in _SYSTEM_FILES if os.path.exists(path)), "")
 
 
+def certificates_in_directories(paths: str) -> list[bytes]:
+    """The certificates that OpenSSL finds in these directories, separated as in PATH: their names are HASH.NUMBER."""
+    encoded = []
+    for directory in paths.split(os.pathsep):
+        with contextlib.suppress(OSError):
+            for name in os.listdir(directory):
+                if name.rpartition(".")[2].isdigit():
+                    encoded += certificates_of(os.path.join(directory, name))
+    return encoded
+
+
+def lower_security_level(context: ssl.SSLContext, level: int) -> None:
+    """Let OpenSSL use weaker certificates. The cipher suites stay the same, and `chain` decides what is trusted."""
+    if context.security_level > level:
+        suites = [suite["name"] for suite in context.get_ciphers() if suite["protocol"] != "TLSv1.3"]
+        context.set_ciphers(":".join([*suites, f"@SECLEVEL={level}"]))
+
+
 def certificates_of(path: str) -> list[bytes]:
     """The certificates of a trust file that was loaded before, as DER; empty if it does not exist any more."""
+    if not os.path.isfile(path):  # a pipe can be read only once
+        return []
     try:
         with open(path, "rb") as file:
             data = file.read()
@@ -100,16 +122,16 @@ def file_error(error: Exception) -> str:
 def why_untrusted(trusted_ca_file: str) -> str:
     """The reason why no client can authenticate with a readable trust file; empty if clients can."""
     cas = certificates_of(trusted_ca_file) if trusted_ca_file else []
-    short = [bits for bits in map(_key_bits, cas) if 0 < bits < RSA_BITS_MIN]
+    short = [bits for bits in map(key_bits, cas) if 0 < bits < RSA_BITS_MIN]
     if not cas or len(short) < len(cas):
         return ""
     return (
         f"{trusted_ca_file}: a CA whose key has {short[0]} bits is not safe, and its certificates are "
-        f"rejected: create a CA with an RSA key of {RSA_BITS_MIN} bits or more"
+        f"rejected: create a CA with an RSA key of {RSA_BITS_SAFE} bits or more"
     )
 
 
-def _key_bits(certificate: bytes) -> int:
+def key_bits(certificate: bytes) -> int:
     try:
         return Certificate(certificate).rsa_bits
     except DerError:

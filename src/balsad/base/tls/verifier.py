@@ -1,102 +1,130 @@
-"""Verifier of the certificate chains that Go accepts and OpenSSL refuses.
+"""Applies the rule of `chain` to what a peer presents, and remembers the chains that it has accepted.
 
-OpenSSL verifies every ordinary chain. But it refuses some that Go, and so every real etcd, accepts, and clusters depend
-on them: a certificate whose key usage lacks digitalSignature (the recipe of Kubernetes' manual), an old and a new CA of
-the same name, a CA that was renewed with its old key. `Verifier` recognizes such chains in microseconds, and `chain.py`
-verifies them by the rules of Go's crypto/x509.
+The rule decides on every chain. Only the verification of signatures is done in two ways:
+
+- An ordinary chain is the only one that the names allow, so OpenSSL builds the same one, and verifies its signatures
+  during the handshake. Tools then need not import a library that takes longer to load than they take to run.
+- OpenSSL refuses some chains that clusters depend on: a certificate whose key usage lacks digitalSignature (the recipe
+  of Kubernetes' manual), an old and a new CA of the same name, a CA that was renewed with its old key. `signatures`
+  verifies those, and the chains of resumed sessions.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from balsad.base.tls.certificate import ANY_PURPOSE, Certificate, readable
-from balsad.base.tls.files import certificates_of, system_trust_file
+from balsad.base.tls.chain import CLIENT_AUTH, SERVER_AUTH, ChainSearch
+from balsad.base.tls.files import RSA_BITS_SAFE
+from balsad.base.tls.link import Link, attribute_values
 
 REMEMBERED_MAX: Final = 1000
 REMEMBERED_BYTES_MAX: Final = 16 << 10
 """Maximum size of a remembered chain: any peer may present one of 100 KiB."""
-_ORDINARY: Final = -1.0
-"""Sentinel in place of the time until which a chain is trusted: OpenSSL verifies this chain."""
 _DIGITAL_SIGNATURE: Final = 0x80
 _KEY_ENCIPHERMENT: Final = 0x20
 _KEY_AGREEMENT: Final = 0x08
 _WANTED: Final = {
-    True: _DIGITAL_SIGNATURE | _KEY_AGREEMENT,
-    False: _DIGITAL_SIGNATURE | _KEY_ENCIPHERMENT | _KEY_AGREEMENT,
+    CLIENT_AUTH: _DIGITAL_SIGNATURE | _KEY_AGREEMENT,
+    SERVER_AUTH: _DIGITAL_SIGNATURE | _KEY_ENCIPHERMENT | _KEY_AGREEMENT,
 }
-"""Key usages of which OpenSSL requires one, for clients (True) and servers (False)."""
+"""Key usages of which OpenSSL requires one."""
+_BLANK_OR_NOT_ASCII: Final = bytes((*range(0x21), *range(0x7F, 0x100)))
+_WIDE_ENCODINGS: Final = {0x1C: "utf-32-be", 0x1E: "utf-16-be"}
 
 
-def verifier_for(trusted_ca_file: str, *, of_clients: bool) -> Verifier:
-    """A verifier that trusts the certificates of this file, or the system's if the name is empty."""
-    is_system = not trusted_ca_file
-    return Verifier(
-        lambda: certificates_of(trusted_ca_file or system_trust_file()), of_clients=of_clients, is_system=is_system
-    )
+class Verdict:
+    """A chain is refused with a reason, or accepted for a period. Unless `is_complete`, OpenSSL must accept it too."""
+
+    __slots__ = ("is_complete", "not_after", "not_before", "refusal")
+
+    def __init__(self, refusal: str, chain: Sequence[Link] = (), *, is_complete: bool = True) -> None:
+        self.refusal = refusal
+        self.is_complete = is_complete
+        self.not_before = max((link.not_before for link in chain), default="")
+        self.not_after = min((link.not_after for link in chain), default="")
 
 
 class Verifier:
-    """Verifies chains by the certificates of one trust file."""
+    """Verifies chains by one set of trusted certificates. All certificates are DER."""
 
-    def __init__(self, trusted: Callable[[], Sequence[bytes]], *, of_clients: bool, is_system: bool = False) -> None:
-        """`trusted` returns the certificates of the trust file as DER; it is called when they are first needed.
+    def __init__(self, trusted: Iterable[bytes], *, of_clients: bool, allows_sha1: bool = False) -> None:
+        self._purpose = CLIENT_AUTH if of_clients else SERVER_AUTH
+        self._allows_sha1 = allows_sha1
+        self._accepted: dict[tuple[bytes, ...], Verdict] = {}
+        self._trusted_by_name: dict[bytes, list[Certificate]] = {}
+        for certificate in readable(dict.fromkeys(trusted)):
+            with suppress(ValueError):
+                self._trusted_by_name.setdefault(_folded(certificate.subject), []).append(certificate)
 
-        `is_system`: they are the system's, which are many and have different names.
-        """
-        self._trusted_of = trusted
-        self._of_clients = of_clients
-        self._is_system = is_system
-        self._cas: list[Certificate] | None = None
-        self._until: dict[tuple[bytes, ...], float] = {}
-
-    def accepts(self, shown: tuple[bytes, ...]) -> bool:
-        """Whether to trust a leaf and the certificates sent with it, although OpenSSL may refuse them.
-
-        Raises: DerError.
-        """
-        until = self._until.get(shown)
-        if until == _ORDINARY:
-            return False
-        now = time.time()
-        if until is None or until < now:
-            until = self._verify(shown, now) if self._is_unusual([Certificate(der) for der in shown]) else _ORDINARY
-            if len(self._until) >= REMEMBERED_MAX:
-                self._until.clear()
-            if sum(map(len, shown)) <= REMEMBERED_BYTES_MAX:
-                self._until[shown] = until
-        return now <= until
-
-    def _verify(self, shown: tuple[bytes, ...], now: float) -> float:
-        # Imported here: few connections need its library, which takes longer to import than a tool to run.
+    def verify(self, shown: tuple[bytes, ...], *, needs_signatures: bool = False) -> Verdict:
+        """Decide on a leaf and the certificates sent with it. `needs_signatures`: OpenSSL will not verify them."""
+        now = time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time()))
+        verdict = self._accepted.get(shown)
+        if verdict and verdict.not_before <= now <= verdict.not_after and (verdict.is_complete or not needs_signatures):
+            return verdict
         try:
-            from balsad.base.tls.chain import trusted_until
-        except ModuleNotFoundError:  # the client-only distribution lacks it, so OpenSSL decides
-            return _ORDINARY
+            verdict = self._decide([Link(der) for der in shown], now, needs_signatures)
+        except ValueError as error:
+            return Verdict(f"malformed certificate: {error}")
+        if not verdict.refusal and sum(map(len, shown)) <= REMEMBERED_BYTES_MAX:
+            if len(self._accepted) >= REMEMBERED_MAX:
+                self._accepted.clear()
+            self._accepted[shown] = verdict
+        return verdict
 
-        return trusted_until(shown[0], shown[1:], self._trusted_of(), is_client=self._of_clients, now=now) or 0.0
+    def _decide(self, shown: list[Link], now: str, needs_signatures: bool) -> Verdict:
+        names = dict.fromkeys(_folded(name) for link in shown for name in (link.subject, link.issuer))
+        candidates = [certificate for name in names for certificate in self._trusted_by_name.get(name, ())]
+        roots = []
+        for certificate in candidates:
+            with suppress(ValueError):
+                roots.append(Link(certificate.der))
+        is_ordinary = len(roots) == len(candidates) and self._is_ordinary([*shown, *roots])
+        has_signed = None if is_ordinary and not needs_signatures else _load_signature_check()
+        search = ChainSearch(
+            shown, roots, has_signed or _left_to_openssl, purpose=self._purpose, now=now, allows_sha1=self._allows_sha1
+        )
+        chain = search.find()
+        return Verdict("", chain, is_complete=has_signed is not None) if chain else Verdict(search.refusal)
 
-    def _is_unusual(self, shown: Sequence[Certificate]) -> bool:
-        usage = shown[0].key_usage
-        if usage is not None and not usage & _WANTED[self._of_clients]:
-            return True
-        every = [*shown, *self._own()]
-        if any(cert.has_netscape_type or ANY_PURPOSE in cert.purposes for cert in every):
-            return True
-        of_name: dict[bytes, Certificate] = {}
-        for cert in every:
-            if of_name.setdefault(cert.subject, cert).der != cert.der:
-                return True
-        return any(_misses(cert, of_name.get(cert.issuer)) for cert in every)
+    def _is_ordinary(self, links: list[Link]) -> bool:
+        """Whether these certificates, the leaf first, form at most one chain, about which OpenSSL is no stricter."""
+        usage = links[0].key_usage
+        if usage is not None and not usage & _WANTED[self._purpose]:
+            return False
+        by_name: dict[bytes, Link] = {}
+        for link in links:
+            if link.has_netscape_type or ANY_PURPOSE in link.purposes or link.constraints is not None:
+                return False
+            if 0 < link.rsa_bits < RSA_BITS_SAFE or by_name.setdefault(_folded(link.subject), link).der != link.der:
+                return False
+        return not any(_misses(link, by_name.get(_folded(link.issuer))) for link in links)
 
-    def _own(self) -> list[Certificate]:
-        if self._is_system:
-            return []
-        if self._cas is None:
-            self._cas = readable(self._trusted_of())
-        return self._cas
+
+def _load_signature_check() -> Callable[[Link, Link], bool] | None:
+    """None in the client-only distribution, which lacks the library."""
+    try:
+        from balsad.base.tls.signatures import has_signed
+    except ModuleNotFoundError:
+        return None
+    return has_signed
+
+
+def _left_to_openssl(parent: Link, child: Link) -> bool:
+    return True
+
+
+def _folded(name: bytes) -> bytes:
+    """Equal for all names that OpenSSL considers equal: unlike Go, it ignores case, whitespace and string types."""
+    values = []
+    for tag, value in attribute_values(name):
+        narrow = value.decode(_WIDE_ENCODINGS[tag]).encode() if tag in _WIDE_ENCODINGS else value
+        values.append(narrow.translate(None, _BLANK_OR_NOT_ASCII).lower())
+    return b" ".join(sorted(values))
 
 
 def _misses(child: Certificate, issuer: Certificate | None) -> bool:
@@ -104,7 +132,4 @@ def _misses(child: Certificate, issuer: Certificate | None) -> bool:
     if issuer is None:
         return False
     key, serial = child.authority_key
-    return bool(key and issuer.subject_key and key != issuer.subject_key) or serial not in (
-        None,
-        issuer.serial,
-    )
+    return bool(key and issuer.subject_key and key != issuer.subject_key) or serial not in (None, issuer.serial)

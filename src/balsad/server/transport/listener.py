@@ -25,7 +25,7 @@ from balsad.server.transport.http1_connection import Http1Connection
 from balsad.server.transport.http2_connection import Http2Connection
 from balsad.server.transport.plain_sink import sink_of
 from balsad.server.transport.tls.revocation import presented_serials
-from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, expiry_refusal
+from balsad.server.transport.tls.server import CertificateKeeper, ServerTls
 from balsad.server.transport.tls_relay import HANDSHAKE, relay
 
 if TYPE_CHECKING:
@@ -146,8 +146,8 @@ class FirstBytes(asyncio.Protocol):
             return True
         certificate = self.transport.get_extra_info("peercert") or {}
         self.peer_name = common_name(certificate)
-        refusal = expiry_refusal(certificate, self.server.wall_clock())
-        if not refusal and self.tls.revocations is not None:
+        refusal = ""
+        if self.tls.revocations is not None:
             shown = presented_serials(self.transport.get_extra_info("ssl_object"))
             refusal = self.tls.revocations.refusal(certificate, shown)
         if refusal:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad.base.tls.files import load_pair
 from tests.judges import judge
 from tests.kit.certs.certificate_kinds import KINDS
 from tests.kit.processes.servers import HeldPort, Program, balsad, clean_environment, start
@@ -23,7 +24,7 @@ ADDRESS = "127.0.0.1"
 def is_served(port: int, chain: str, key: str) -> bool:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    context.load_cert_chain(chain, key)
+    load_pair(context, chain, key)
     try:
         with socket.create_connection((ADDRESS, port), 10) as plain, context.wrap_socket(plain) as sock:
             sock.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
@@ -52,7 +53,7 @@ def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
     return taken
 
 
-@pytest.mark.parametrize("who", ["3.7", "balsad"])
+@pytest.mark.parametrize("who", ["3.5", "3.6", "3.7", "balsad"])
 def test_client_certificates_are_accepted_or_rejected_as_expected(who: str, tmp_path: Path) -> None:
     assert served(who, tmp_path) == {name: make().as_client for name, make in KINDS.items()}
 
@@ -76,7 +77,7 @@ def test_server_certificates_are_accepted_or_rejected_as_expected(name: str, tmp
     kind = KINDS[name]()
     chain, key, trust = kind.write(tmp_path)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(chain, key)
+    load_pair(context, chain, key)
     context.set_alpn_protocols(["h2"])
 
     is_taken = False

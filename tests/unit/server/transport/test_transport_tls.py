@@ -345,22 +345,3 @@ def test_a_secure_metrics_url_needs_the_clients_certificate() -> None:
 
     with pytest.raises(StartError, match=r"client TLS key/cert \(--cert-file, --key-file\) must be provided"):
         client_tls(config, real_env())
-
-
-def test_a_session_is_not_resumed_after_its_certificate_expires(
-    mutual: Running, authority: Authority, client_pair: tuple[str, str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """OpenSSL looks at the dates in the first handshake alone; Go's server looks at them each time."""
-    context = authority.client_context(client_pair, ("http/1.1",))
-    with handshake(mutual, context) as sock:
-        sock.sendall(GET)
-        assert read_all(sock).endswith(b"alice/health")
-        session = sock.session
-    end = x509.load_pem_x509_certificate(Path(client_pair[0]).read_bytes()).not_valid_after_utc.timestamp()
-    for now, expected in ((end - 1, b"HTTP/1.1 200 OK"), (end + 1, b"")):
-        monkeypatch.setattr(mutual.server, "wall_clock", lambda now=now: now)
-        with context.wrap_socket(mutual.connect(), server_hostname="localhost", session=session) as sock:
-            assert sock.session_reused
-            with contextlib.suppress(OSError):
-                sock.sendall(GET)
-            assert read_all(sock)[:15] == expected

@@ -12,7 +12,9 @@ import pytest
 
 from balsad.server.observe.metrics import Metrics
 from balsad.server.transport.tls.expiry import export_expiry
+from balsad.server.transport.tls.revocation import presented_serials
 from balsad.server.transport.tls.server import CertificateKeeper, ServerTls
+from tests.kit.certs.certificate_kinds import Kind, authority, issue
 from tests.kit.certs.pki import Pki, key_pem
 
 OLD, NEW = Pki("old"), Pki("new")
@@ -48,6 +50,7 @@ def connect(keeper: CertificateKeeper, context: ssl.SSLContext, session=None) ->
             end.do_handshake()
     server.write(b"x")
     assert client.read() == b"x"
+    client.server_end = server  # OpenSSL forgets the session of a connection that is freed without a shutdown.
     return client
 
 
@@ -59,15 +62,34 @@ def test_an_added_ca_is_trusted_without_a_restart(tls: ServerTls, tmp_path: Path
     connect(keeper, client)
 
 
-def test_a_client_of_a_removed_ca_cannot_resume_its_session(tls: ServerTls, tmp_path: Path) -> None:
-    keeper, client = CertificateKeeper(tls), client_of(OLD, tmp_path)
-    session = connect(keeper, client).session
-    assert connect(keeper, client, session).session_reused
-    Path(tls.trusted_ca_file).write_text(NEW.ca())
-    for attempt in (session, session, None):
+@pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3], ids=str)
+@pytest.mark.parametrize("change", ["removed root", "replaced root", "expired root", "expired ca", "expired leaf"])
+def test_a_resumed_session_is_verified_like_a_new_one(
+    change: str, version: ssl.TLSVersion, tls: ServerTls, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    days = {name: (-1, 1 if change == f"expired {name}" else 9) for name in ("root", "ca", "leaf")}
+    root = authority("root", days=days["root"])
+    middle = authority("ca", root, days=days["ca"])
+    kind = Kind((issue("leaf", middle, days=days["leaf"]), middle), (root,))
+    Path(tls.trusted_ca_file).write_bytes(root.pem + root.pem)
+    keeper, client = CertificateKeeper(tls), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client.check_hostname, client.verify_mode, client.maximum_version = False, ssl.CERT_NONE, version
+    client.load_cert_chain(*kind.write(tmp_path)[:2])
+    first = connect(keeper, client)
+    second = connect(keeper, client, first.session)
+    assert second.session_reused == (version == ssl.TLSVersion.TLSv1_2)
+    # These are compared with the revocation list.
+    assert presented_serials(second.server_end) == [issued.certificate.serial_number for issued in kind.chain]
+
+    if change.startswith("expired"):
+        later = time.time() + 2 * 86400
+        monkeypatch.setattr(time, "time", lambda: later)
+    else:
+        Path(tls.trusted_ca_file).write_bytes(authority("root" if change == "replaced root" else "other").pem)
+
+    for session in (first.session, first.session, None):
         with pytest.raises(ssl.SSLError):
-            connect(keeper, client, attempt)
-    connect(keeper, client_of(NEW, tmp_path))
+            connect(keeper, client, session)
 
 
 def test_an_unusable_ca_file_leaves_the_previous_one_in_use(tls: ServerTls, tmp_path: Path) -> None:

@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import ssl
+import sys
 import tracemalloc
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 
+from balsad.base.tls.context import SHA1_WARNING
+from balsad.base.tls.files import load_pair
 from balsad.base.tls.verifier import Verifier
 from balsad.server.transport import ServerTls
 from balsad.server.transport.tls import client_context, make_context
+from balsad.server.transport.tls.limits import limits_of
 from tests.kit.certs.certificate_kinds import HOST, KINDS, ordinary
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
@@ -51,7 +56,7 @@ def test_client_verification_matches_go(
     client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
     client.maximum_version = version
-    client.load_cert_chain(chain, key)
+    load_pair(client, chain, key)
 
     if kind.as_client:
         for _ in range(2):  # the second time it is known
@@ -80,11 +85,99 @@ def test_server_verification_matches_go(name: str, pair: tuple[str, str, str], t
 
 def test_untrusted_chains_are_not_retained() -> None:
     leaf = ssl.PEM_cert_to_DER_cert(ordinary().chain[0].pem.decode())
-    verifier = Verifier(list, of_clients=True)
+    verifier = Verifier([], of_clients=True)
     tracemalloc.start()
     try:
         for number in range(100):
-            assert not verifier.accepts((leaf + bytes(50_000) + bytes((number,)),))
+            assert verifier.verify((leaf + bytes(50_000) + bytes((number,)),)).refusal
         assert tracemalloc.get_traced_memory()[0] < 1_000_000
     finally:
         tracemalloc.stop()
+
+
+def accepted_kinds(own: str, directory: Path) -> set[str]:
+    """The kinds that a listener with the certificate of kind `own` accepts."""
+    files = {name: make().write(directory / name) for name, make in KINDS.items()}
+    trust = directory / "trust.pem"
+    trust.write_bytes(b"".join(Path(paths[2]).read_bytes() for paths in files.values()))
+    server = make_context(ServerTls(cert_file=files[own][0], key_file=files[own][1], trusted_ca_file=str(trust)))
+    accepted = set()
+    for name, (chain, key, _) in files.items():
+        client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        client.check_hostname, client.verify_mode = False, ssl.CERT_NONE
+        load_pair(client, chain, key)
+        with suppress(ssl.SSLCertVerificationError):
+            shake_hands(server, client)
+            accepted.add(name)
+    return accepted
+
+
+def trusted_by_go() -> set[str]:
+    return {name for name, make in KINDS.items() if make().as_client}
+
+
+@pytest.mark.parametrize("own", ["short_key", "md5_leaf"])
+def test_a_weak_own_certificate_changes_no_verdict(own: str, tmp_path: Path) -> None:
+    assert accepted_kinds(own, tmp_path) == trusted_by_go()
+
+
+def test_a_member_with_a_sha1_certificate_accepts_sha1_with_a_warning(tmp_path: Path) -> None:
+    assert accepted_kinds("sha1_leaf", tmp_path) == trusted_by_go() | {"sha1_leaf", "sha1_intermediate"}
+    chain, key, trust = KINDS["sha1_leaf"]().write(tmp_path)
+    tls = ServerTls(cert_file=chain, key_file=key, trusted_ca_file=trust)
+    shake_hands(make_context(tls), client_context(cacert=trust, cert=chain, key=key))
+    assert SHA1_WARNING.format(chain) in limits_of(tls)
+
+
+@pytest.mark.parametrize("name", ["short_key", "short_key_of_intermediate", "short_key_of_root"])
+def test_members_with_short_keys_trust_each_other(name: str, tmp_path: Path) -> None:
+    chain, key, trust = KINDS[name]().write(tmp_path)
+    server = make_context(ServerTls(cert_file=chain, key_file=key, trusted_ca_file=trust))
+    assert all(end.getpeercert() for end in shake_hands(server, client_context(cacert=trust, cert=chain, key=key)))
+
+
+def test_nothing_more_is_accepted_without_the_message_callback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("balsad.base.tls.context.HAS_MESSAGES", False)
+    assert {"ordinary", "sha512_leaf"} <= accepted_kinds("md5_leaf", tmp_path) < trusted_by_go()
+
+
+def test_nothing_more_is_accepted_without_cryptography(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(sys.modules, "balsad.base.tls.signatures", None)
+    assert {"ordinary", "sha512_leaf"} <= accepted_kinds("md5_leaf", tmp_path) < trusted_by_go()
+
+
+@pytest.mark.parametrize("name", KINDS)
+def test_the_verdict_is_the_same_without_openssl(name: str) -> None:
+    kind = KINDS[name]()
+    shown, trusted = (
+        [ssl.PEM_cert_to_DER_cert(issued.pem.decode()) for issued in part] for part in (kind.chain, kind.trust)
+    )
+    verifier = Verifier(trusted, of_clients=True)
+    verifier.verify(tuple(shown))
+    verdict = verifier.verify(tuple(shown), needs_signatures=True)
+    assert (verdict.is_complete, not verdict.refusal) == (True, kind.as_client)
+
+
+def test_a_damaged_certificate_is_refused_without_an_exception() -> None:
+    kind = KINDS["required_policy_mapped"]()
+    leaf, middle, root = (ssl.PEM_cert_to_DER_cert(issued.pem.decode()) for issued in kind.chain + kind.trust)
+    verifier = Verifier([root], of_clients=True)
+    for at in range(len(kind.chain[1].certificate.tbs_certificate_bytes)):
+        for byte in {0, middle[at] ^ 1} - {middle[at]}:
+            assert verifier.verify(
+                (leaf, middle[:at] + bytes([byte]) + middle[at + 1 :]), needs_signatures=True
+            ).refusal
+
+
+def test_the_cas_of_the_system_and_those_added_later_are_trusted(
+    pair: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("SSL_CERT_FILE", pair[2])
+    client = client_context()
+    shake_hands(make_context(ServerTls(cert_file=pair[0], key_file=pair[1])), client)
+    chain, key, trust = KINDS["sha512_leaf"]().write(tmp_path)
+    server = make_context(ServerTls(cert_file=chain, key_file=key))
+    with pytest.raises(ssl.SSLCertVerificationError):
+        shake_hands(server, client)
+    client.load_verify_locations(cadata=Path(trust).read_text())
+    shake_hands(server, client)

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from cryptography import x509
@@ -216,9 +217,10 @@ def weak_authority() -> Issued:
 
 def test_a_ca_with_a_short_key(files: Files) -> None:
     """No client could be verified with it, so the error is reported at startup."""
-    files.trust.write_bytes(weak_authority().pem)
+    short_key = SimpleNamespace(public_key=rsa.RSAPublicNumbers(65537, (1 << 512) - 1).public_key)
+    files.trust.write_bytes(authority("short", authority("root"), key=short_key).pem)
 
-    assert why_unusable(files.tls()).startswith(f"{files.trust}: a CA whose key has 1024 bits is not safe")
+    assert why_unusable(files.tls()).startswith(f"{files.trust}: a CA whose key has 512 bits is not safe")
 
 
 def suites(files: Files, *names: str, **fields: object) -> ServerTls:
@@ -250,7 +252,9 @@ def test_unavailable_settings_are_reported_at_startup(files: Files) -> None:
     assert "does not have the cipher suites TLS_RSA_WITH_RC4_128_SHA:" in next(limits_of(some))
 
     files.trust.write_bytes(files.trust.read_bytes() + weak_authority().pem)
-    assert list(limits_of(files.tls())) == ["certificates of CAs with RSA keys below 2048 bits are refused"]
+    assert list(limits_of(files.tls())) == [
+        "a trusted CA has an RSA key below 2048 bits, which is not safe: replace it"
+    ]
 
     files.cert.write_bytes(KINDS["kubernetes_recipe"]().chain[0].pem)
     assert "clients need TLS 1.3" in next(limits_of(files.tls()))

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import calendar
 import ssl
-from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from balsad.base.tls.der import DerError, element, enter
+from balsad.base.tls.der import DerError, children, enter
 from balsad.base.tls.files import certificates_of, load_cas, load_pair
 from balsad.server.transport.tls.renewal import RenewedFiles
 
@@ -89,18 +88,11 @@ def _key_and_expiry(der: bytes) -> tuple[bytes, int]:
     """Raises ValueError. Source: RFC 5280, 4.1."""
     start, end = enter(der, 0, len(der))
     start, end = enter(der, start, end)
-    _, _, _, validity, _, key, *_ = (content for tag, content in _elements(der[start:end]) if tag != _VERSION)
-    _, (tag, time) = _elements(validity)
+    _, _, _, validity, _, key, *_ = (content for tag, content in children(der[start:end]) if tag != _VERSION)
+    _, (tag, time) = children(validity)
     if tag == _UTC_TIME:
         time = (b"19" if time >= b"50" else b"20") + time
     if len(time) < len("YYYYMMDDhhmmss"):
         raise DerError("invalid time")
     month, day, hour, minute, second = (int(time[at : at + 2]) for at in range(4, 14, 2))
     return key, calendar.timegm((int(time[:4]), month, day, hour, minute, second))
-
-
-def _elements(data: bytes) -> Iterator[tuple[int, bytes]]:
-    at = 0
-    while at < len(data):
-        tag, start, at = element(data, at, len(data))
-        yield tag, data[start:at]

@@ -8,6 +8,8 @@ from __future__ import annotations
 import ssl
 from typing import Final
 
+from balsad.base.tls.chain import EXPIRED, UNKNOWN_AUTHORITY, WRONG_PURPOSE
+
 _NO_TLS: Final = "tls: first record does not look like a TLS handshake"
 _REASONS: Final = {
     "PEER_DID_NOT_RETURN_A_CERTIFICATE": "tls: client didn't provide a certificate",
@@ -30,20 +32,18 @@ _ALERTS: Final = {
     "CERTIFICATE_REVOKED": "revoked certificate",
 }
 """Go's texts for OpenSSL's alerts, where they differ."""
-_UNKNOWN_AUTHORITY: Final = "certificate signed by unknown authority"
-_EXPIRED: Final = "certificate has expired or is not yet valid"
 _OURS: Final = 1
 """The verify code of a refused name, whose message is complete."""
 _VERIFY_CODES: Final = {
-    2: _UNKNOWN_AUTHORITY,
-    7: _UNKNOWN_AUTHORITY,
-    9: _EXPIRED,
-    10: _EXPIRED,
-    18: _UNKNOWN_AUTHORITY,
-    19: _UNKNOWN_AUTHORITY,
-    20: _UNKNOWN_AUTHORITY,
-    21: _UNKNOWN_AUTHORITY,
-    26: "certificate specifies an incompatible key usage",
+    2: UNKNOWN_AUTHORITY,
+    7: UNKNOWN_AUTHORITY,
+    9: EXPIRED,
+    10: EXPIRED,
+    18: UNKNOWN_AUTHORITY,
+    19: UNKNOWN_AUTHORITY,
+    20: UNKNOWN_AUTHORITY,
+    21: UNKNOWN_AUTHORITY,
+    26: WRONG_PURPOSE,
 }
 
 

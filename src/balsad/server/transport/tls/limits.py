@@ -6,10 +6,11 @@ import ssl
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from balsad.base.tls.algorithms import relies_on_sha1
 from balsad.base.tls.certificate import readable
-from balsad.base.tls.context import HAS_MESSAGES
+from balsad.base.tls.context import HAS_MESSAGES, SHA1_WARNING
 from balsad.base.tls.faults import weakness
-from balsad.base.tls.files import RSA_BITS_MIN, certificates_of
+from balsad.base.tls.files import RSA_BITS_SAFE, certificates_of
 from balsad.server.observe.logs import get_logger
 from balsad.server.transport.tls.suites import lacking
 
@@ -33,13 +34,16 @@ def limits_of(tls: ServerTls) -> Iterator[str]:
         yield f"{ssl.OPENSSL_VERSION} does not have the cipher suites {', '.join(missing)}: the others are served"
     if weak := weakness(tls.cert_file, tls.key_file):
         yield f"clients may refuse the certificate {tls.cert_file}: {weak}; have it reissued"
-    leaf = readable(certificates_of(tls.cert_file))[:1]
+    chain = readable(certificates_of(tls.cert_file))
+    if relies_on_sha1(chain):
+        yield SHA1_WARNING.format(tls.cert_file)
+    leaf = chain[:1]
     if leaf and not leaf[0].rsa_bits and not (leaf[0].key_usage or _DIGITAL_SIGNATURE) & _DIGITAL_SIGNATURE:
         yield "the certificate's key usage lacks digitalSignature: clients need TLS 1.3, older ones are refused"
     if not tls.trusted_ca_file:
         return
-    if any(0 < ca.rsa_bits < RSA_BITS_MIN for ca in readable(certificates_of(tls.trusted_ca_file))):
-        yield f"certificates of CAs with RSA keys below {RSA_BITS_MIN} bits are refused"
+    if any(0 < ca.rsa_bits < RSA_BITS_SAFE for ca in readable(certificates_of(tls.trusted_ca_file))):
+        yield f"a trusted CA has an RSA key below {RSA_BITS_SAFE} bits, which is not safe: replace it"
     if not HAS_MESSAGES:
         yield (
             "this Python cannot inspect TLS messages: client certificates need the key usage digitalSignature and a "

@@ -14,7 +14,6 @@ import dataclasses
 import os
 import socket
 import ssl
-import time
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
@@ -28,7 +27,7 @@ from balsad.server.transport.tls.limits import warn_of_limits
 from balsad.server.transport.tls.renewal import RenewedFiles
 from balsad.server.transport.tls.revocation import RevocationList
 from balsad.server.transport.tls.self_signed import self_signed
-from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, expiry_refusal, why_unusable
+from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, why_unusable
 from balsad.server.transport.tls.suites import VERSIONS, limit
 
 if TYPE_CHECKING:
@@ -116,7 +115,8 @@ class PeerTls:
             max_version=VERSIONS.get(config.tls_max_version),
             is_self_signed=is_self_signed,
         )
-        warn_of_limits(tls._server_files())
+        for cert, key in dict.fromkeys([(files.cert_file, files.key_file), tls._client_pair]):
+            warn_of_limits(dataclasses.replace(tls._server_files(), cert_file=cert, key_file=key))
         return tls
 
     def server_context(self) -> ssl.SSLContext:
@@ -166,10 +166,7 @@ class PeerTls:
         """
         if not certificate:
             return
-        refusal = expiry_refusal(certificate, time.time())
-        if not refusal and self._revocations is not None:
-            refusal = self._revocations.refusal(certificate, shown)
-        if refusal:
+        if self._revocations is not None and (refusal := self._revocations.refusal(certificate, shown)):
             raise CertificateRefusedError(refusal)
         self.check_name(certificate)
         if not self.files.skip_client_san_verification:

@@ -20,10 +20,10 @@ from collections.abc import Iterable
 from typing import Any, Final
 
 from balsad.base.tls.certificate import Certificate
+from balsad.base.tls.context import presented_chain
 from balsad.base.tls.der import INTEGER, SEQUENCE, DerError, element, enter, integer
 
 _PEM: Final = re.compile(rb"-----BEGIN X509 CRL-----(.*?)-----END X509 CRL-----", re.DOTALL)
-_DER: Final = 2  # _ssl.ENCODING_DER
 _TIMES: Final = (0x17, 0x18)
 
 
@@ -61,14 +61,8 @@ class RevocationList:
 
 def presented_serials(ssl_object: Any) -> list[int]:
     """The serial numbers of all certificates that the other side has sent, its own first."""
-    # Public in Python only since 3.13.
-    chain = getattr(ssl_object, "get_unverified_chain", None)
-    if chain is not None:
-        certificates = chain()
-    else:
-        chain = getattr(getattr(ssl_object, "_sslobj", None), "get_unverified_chain", None)
-        certificates = [cert.public_bytes(_DER) for cert in chain() or ()] if chain is not None else []
-    return [Certificate(certificate).serial for certificate in certificates]
+    chain = presented_chain(ssl_object) if ssl_object is not None else ()
+    return [Certificate(certificate).serial for certificate in chain]
 
 
 def revoked_serials(data: bytes) -> frozenset[int]:

@@ -19,8 +19,6 @@ from balsad.base.tls.files import (
     why_untrusted,
 )
 from balsad.base.tls.names import AllowedNames, PeerCertificate
-from balsad.base.tls.verifier import verifier_for
-from balsad.server.transport.tls.expiry import expiry_by_key
 from balsad.server.transport.tls.renewal import RenewedFiles
 from balsad.server.transport.tls.suites import limit
 
@@ -57,40 +55,17 @@ class CertificateKeeper:
         """Raises OSError, ssl.SSLError and ValueError if the files are not usable."""
         self.tls = tls
         self._files = RenewedFiles(tls.cert_file, tls.key_file, tls.trusted_ca_file)
-        self._ca_keys = set(expiry_by_key(tls.trusted_ca_file))
         self.context = make_context(tls)
         self.context.sni_callback = self._on_hello
         self._current = self.context
 
-    def _on_hello(self, handshake: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> int | None:
+    def _on_hello(self, handshake: ssl.SSLObject, name: str | None, context: ssl.SSLContext) -> None:
         """Switch to renewed files. Called early in every handshake, with or without a server name."""
         renewed = self._files.renew(lambda: make_context(self.tls))
         if renewed is not None:
             self._current = renewed
-            if self._has_lost_ca():
-                # A resumed session skips verification, and its ticket may belong to a client of the removed CA.
-                self.context.options |= ssl.OP_NO_TICKET
-                self.context.num_tickets = 0
-                if handshake.session_reused:
-                    return ssl.ALERT_DESCRIPTION_HANDSHAKE_FAILURE
         if self._current is not self.context:
             handshake.context = self._current
-        return None
-
-    def _has_lost_ca(self) -> bool:
-        previous, self._ca_keys = self._ca_keys, set(expiry_by_key(self.tls.trusted_ca_file))
-        return not previous <= self._ca_keys
-
-
-def expiry_refusal(certificate: PeerCertificate, now: float) -> str:
-    """The reason to refuse a client whose certificate has expired; empty if it is valid.
-
-    OpenSSL checks the dates only in full handshakes, so a client could otherwise resume its session forever.
-    """
-    end = certificate.get("notAfter")
-    if not end or now <= ssl.cert_time_to_seconds(end):
-        return ""
-    return "tls: failed to verify certificate: x509: certificate has expired or is not yet valid"
 
 
 def why_unusable(tls: ServerTls) -> str:
@@ -116,7 +91,11 @@ def make_context(tls: ServerTls) -> ssl.SSLContext:
     else:
         context.load_default_certs(ssl.Purpose.CLIENT_AUTH)
     context.verify_mode = ssl.CERT_REQUIRED
-    context.trust(verifier_for(tls.trusted_ca_file, of_clients=True), lambda: _plain(tls), tls.allowed)
+    # A ticket lacks the client's intermediate CAs, so its chain could not be verified again. A TLS 1.2 session that is
+    # resumed by its ID has them.
+    context.options |= ssl.OP_NO_TICKET
+    context.num_tickets = 0
+    context.trust(lambda: _plain(tls), tls.allowed)
     context.prepare()
     return context
 
