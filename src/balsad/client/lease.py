@@ -1,7 +1,8 @@
 """Leases: grant, revoke, time to live, and keep-alive.
 
 One stream keeps all of a client's leases alive. Each is renewed after a third of its TTL, and considered lost when its
-TTL passes without a response.
+TTL passes without a response. A lease waits in the bucket of the tick at which one of these is due, so a tick visits
+no other lease.
 
 Source: etcd client/v3 lease.go.
 """
@@ -9,6 +10,7 @@ Source: etcd client/v3 lease.go.
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client.loops import sleep, wake
@@ -53,6 +55,7 @@ class KeepAlive:
         """When the lease expires unless it is renewed, on the loop's clock."""
         self._leases = leases
         self._next_send = 0.0
+        self._due_tick = 0
         self._asked_at: float | None = None
         """The time of the oldest renewal without a response: the server counts from then on, or from a later time."""
         self._responses: deque[LeaseKeepAliveResponse] = deque(maxlen=_RESPONSES_MAX)
@@ -65,7 +68,7 @@ class KeepAlive:
 
     def stop(self) -> None:
         """Stop renewing; the lease remains until its TTL expires."""
-        self._leases._kept.discard(self)
+        self._leases._forget(self)
         self._end()
 
     async def wait_ended(self) -> None:
@@ -117,7 +120,8 @@ class Leases:
     def __init__(self, channel: Channel, *, first_timeout_s: float = 5.0) -> None:
         self._channel = channel
         self._first_timeout_s = first_timeout_s
-        self._kept: set[KeepAlive] = set()
+        self._kept: dict[int, list[KeepAlive]] = {}
+        self._by_tick: dict[int, dict[KeepAlive, None]] = {}
         self._task: Any = None
         self._stream: RpcStream | None = None
 
@@ -205,26 +209,48 @@ class Leases:
     def _keep(self, lease_id: int, ends_at: float) -> KeepAlive:
         loop = self._channel.loop
         kept = KeepAlive(self, lease_id, ends_at)
-        self._kept.add(kept)
+        self._kept.setdefault(lease_id, []).append(kept)
         if self._task is None or self._task.done():
             self._task = loop.create_task(self._run())
-        else:
-            self._send_due()
+        self._renew_if_due(kept, loop.time())
         return kept
+
+    def _all(self) -> Sequence[KeepAlive]:
+        return [kept for holders in self._kept.values() for kept in holders]
+
+    def _forget(self, kept: KeepAlive) -> None:
+        holders = self._kept.get(kept.id, [])
+        if kept in holders:
+            self._unschedule(kept)
+            holders.remove(kept)
+            if not holders:
+                del self._kept[kept.id]
+
+    def _schedule(self, kept: KeepAlive) -> None:
+        self._unschedule(kept)
+        kept._due_tick = int(min(kept._next_send, kept.ends_at) / _TICK_S)
+        self._by_tick.setdefault(kept._due_tick, {})[kept] = None
+
+    def _unschedule(self, kept: KeepAlive) -> None:
+        bucket = self._by_tick.get(kept._due_tick)
+        if bucket is not None:
+            bucket.pop(kept, None)
+            if not bucket:
+                del self._by_tick[kept._due_tick]
 
     def close(self) -> None:
         """Stop all keep-alives."""
         if self._task is not None:
             self._task.cancel()
             self._task = None
-        for kept in list(self._kept):
+        for kept in self._all():
             kept.stop()
 
     def start_over(self) -> None:
         """See `Client.start_over`: the parent keeps renewing its leases, and the child must not end them."""
-        for kept in self._kept:
+        for kept in self._all():
             kept.ended = kept.is_foreign = True
-        self._kept, self._task, self._stream = set(), None, None
+        self._kept, self._by_tick, self._task, self._stream = {}, {}, None, None
 
     # ---- the shared stream
 
@@ -246,11 +272,12 @@ class Leases:
         try:
             stream = await self._channel.stream(_KEEP_ALIVE_PATH, require_leader=True)
             self._stream = stream
-            for kept in self._kept:
+            now = self._channel.loop.time()
+            for kept in self._all():
                 if kept._asked_at is not None:
                     # The request was sent on the previous stream and got no response.
                     kept._asked_at, kept._next_send = None, 0.0
-            self._send_due()
+                self._renew_if_due(kept, now)
             while self._kept:
                 response = await stream.receive(LeaseKeepAliveResponse)
                 if response is None:
@@ -267,44 +294,43 @@ class Leases:
         while True:
             await sleep(self._channel.loop, _TICK_S)
             now = self._channel.loop.time()
-            for kept in sorted(self._kept, key=lambda lease: lease.id):
+            ticks = sorted(tick for tick in self._by_tick if tick * _TICK_S <= now)
+            due = [kept for tick in ticks for kept in self._by_tick[tick]]
+            for kept in due:
                 if kept.ends_at < now:
-                    self._kept.discard(kept)
-                    kept._end()
+                    kept.stop()
+            due = [kept for kept in due if not kept.ended]
             stream = self._stream
             if not self._kept and stream is not None:
                 stream.cancel()
                 return
-            asked_at = min((kept._asked_at for kept in self._kept if kept._asked_at is not None), default=now)
+            asked_at = min((kept._asked_at for kept in due if kept._asked_at is not None), default=now)
             if stream is not None and now - asked_at > _PATIENCE_S and self._channel.leave(stream):
                 stream.cancel()
-            self._send_due()
+            for kept in due:
+                self._renew_if_due(kept, now)
 
-    def _send_due(self) -> None:
-        stream = self._stream
-        if stream is None:
+    def _renew_if_due(self, kept: KeepAlive, now: float) -> None:
+        if self._stream is None or kept._next_send > now:
+            self._schedule(kept)
             return
-        now = self._channel.loop.time()
-        due = sorted({kept.id for kept in self._kept if kept._next_send <= now})
-        for lease_id in due:
-            stream.send(LeaseKeepAliveRequest(ID=lease_id))
-        for kept in self._kept:
-            if kept.id in due:
-                # Retry soon if there is no response.
-                kept._next_send = now + _TICK_S
-                if kept._asked_at is None:
-                    kept._asked_at = now
+        self._stream.send(LeaseKeepAliveRequest(ID=kept.id))
+        for holder in self._kept[kept.id]:
+            # Retry soon if there is no response.
+            holder._next_send = now + _TICK_S
+            if holder._asked_at is None:
+                holder._asked_at = now
+            self._schedule(holder)
 
     def _on_response(self, response: LeaseKeepAliveResponse) -> None:
         if response.TTL <= 0:
             self._on_lost(response.ID)
             return
         now = self._channel.loop.time()
-        for kept in self._kept:
-            if kept.id == response.ID:
-                kept._renewed(response, now)
+        for kept in self._kept.get(response.ID, ()):
+            kept._renewed(response, now)
+            self._schedule(kept)
 
     def _on_lost(self, lease_id: int) -> None:
-        for kept in [lease for lease in self._kept if lease.id == lease_id]:
-            self._kept.discard(kept)
-            kept._end()
+        for kept in tuple(self._kept.get(lease_id, ())):
+            kept.stop()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+import sys
 from collections.abc import Coroutine
 from typing import Any
 
@@ -187,3 +189,31 @@ def test_unconsumed_responses_are_dropped() -> None:
         assert (await anext(kept)).TTL == 184
 
     world.run(main())
+
+
+def test_the_work_for_one_lease_does_not_grow_with_their_number() -> None:
+    def lines_per_lease(count: int) -> float:
+        world, lines = World(), itertools.count()
+
+        def trace(*_: Any) -> Any:
+            next(lines)
+            return trace
+
+        async def main() -> None:
+            world.leases.keep_alive(0)
+            await world.wait(0.1)
+            kept = [world.leases.keep_alive(lease_id) for lease_id in range(1, count)]
+            for ttl_s in (10, 0):
+                world.channel.streams[0].answer(*(renewed(lease_id, ttl_s) for lease_id in range(count)))
+                await world.wait(3.5)
+            assert sorted(world.asked()) == sorted(2 * [*range(count)]) and all(lease.ended for lease in kept)
+
+        previous = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            world.run(main())
+        finally:
+            sys.settrace(previous)
+        return next(lines) / count
+
+    assert lines_per_lease(300) <= lines_per_lease(30)
