@@ -141,6 +141,7 @@ class RemotePeer:
         """Use a stream that the other member has opened."""
         if kind is MESSAGE:
             self._acked = (0, 0)
+            self._snapshots.on_reconnect()
         self._by_kind[kind].attach(stream)
 
     def _on_dialled(self, url: Url, is_refused: bool) -> None:

@@ -63,6 +63,12 @@ class SnapshotSender:
 
         self._tasks.start(self._send(message, db), f"snapshot to {self._link.peer_name}", end)
 
+    def on_reconnect(self) -> None:
+        """End the delay: the cause may be gone. The failures still count, in case it is not."""
+        if self._delayed_report is not None:
+            self._delayed_report.cancel()
+            self._report_failure()
+
     def stop(self) -> None:
         self._tasks.stop()
         if self._delayed_report is not None:

@@ -139,3 +139,23 @@ def test_sending_resumes_after_the_delay_and_success_resets_it(
     run_once(work())
 
     assert failure_fields(caplog, "retry-after") == ["0s", "10ms", "10ms", "0s"]
+
+
+@pytest.mark.usefixtures("long_delays")
+def test_the_delay_ends_when_the_member_returns(run_once: Run, tmp_path: Path) -> None:
+    async def work() -> None:
+        async with end(1, tmp_path / "a") as leader, end(2, tmp_path / "b") as follower:
+            await join(leader, follower)
+            follower.inbox.is_stopped = True
+            await send(leader, 2)
+            await send(leader, 2)
+            assert leader.inbox.snapshots == [(2, False)]
+
+            follower.inbox.is_stopped = False
+            follower.transport.remove_peer(1)
+            follower.transport.add_peer(1, [leader.url])
+            await until(lambda: len(leader.inbox.snapshots) == 2, "the delayed report")
+            await send(leader, 2)
+            assert leader.inbox.snapshots == [(2, False), (2, False), (2, True)]
+
+    run_once(work())
