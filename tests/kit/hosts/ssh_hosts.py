@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.base.ports import HeldPort
 from tests.kit.balsadm.backup_places import sftp
 from tests.kit.processes import sandbox
@@ -68,4 +69,5 @@ def ssh_hosts(scratch: Path, monkeypatch: pytest.MonkeyPatch, login_shell: str =
         try:
             yield
         finally:
+            ATTENDANCE.close()
             unused_port.release()

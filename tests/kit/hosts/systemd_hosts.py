@@ -106,6 +106,10 @@ class SystemdHost:
         )
         return pids[0]
 
+    def command(self, *words: str) -> list[str]:
+        """What runs a program on the host."""
+        return [*self._into, *words]
+
     def finish(self, command: str, timeout_s: float = START_S) -> subprocess.CompletedProcess[str]:
         """Run a shell command as root."""
         done = subprocess.run([*self._into, "sh", "-c", command], capture_output=True, text=True, timeout=timeout_s)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.commands import declared
 
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
@@ -39,6 +40,14 @@ class NextCommand(str):
             return True
         return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
 
+    def with_flags(self, flags: Sequence[str]) -> NextCommand:
+        """Adds those of the words `--NAME=VALUE` that it accepts and lacks."""
+        if not flags or not self.subcommand or self.subcommand == "protect":
+            return self
+        accepted = {f"--{name}" for name in declared()[self.subcommand].merged_flags.flags}
+        missing = accepted - {word.partition("=")[0] for word in self._words}
+        return NextCommand(" ".join([self, *(quote(flag) for flag in flags if flag.partition("=")[0] in missing)]))
+
     def render(self, select_cluster: Callable[[str], str]) -> str:
         """The command as it must be typed. `select_cluster` adds -C or the connection flags."""
         if "&&" in self._words and len(parts := re.split(r" && (?=balsadm )", self)) > 1:
@@ -48,6 +57,6 @@ class NextCommand(str):
     @property
     def _words(self) -> list[str]:
         try:
-            return shlex.split(self)
+            return shlex.split(re.sub(r"^sudo (\S*/)?balsadm ", "balsadm ", self))
         except ValueError:  # an operator's own command need not be one that shlex accepts
             return []

@@ -16,6 +16,7 @@ from balsad.balsadm.cli.help import print_help
 from balsad.balsadm.cli.way_out import add_way_out
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.commands.declaration import name_of
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.output.progress import showing_stages
 from balsad.balsadm.output.terminal import printable
@@ -65,7 +66,12 @@ def _run_subcommand(context: Context) -> int:
     """Run the subcommand; any error that ends it early becomes a message and an exit code."""
     module, _, function = context.command.run.partition(":")
     try:
-        with context.reporting(), showing_stages(context.output.progress), suppress(Done):
+        with (
+            ATTENDANCE.of_command(context.output),
+            context.reporting(),
+            showing_stages(context.output.progress),
+            suppress(Done),
+        ):
             context.check_arguments()
             _call(context, getattr(import_module(module), function))
     except KeyboardInterrupt:
@@ -91,6 +97,9 @@ def _call(context: Context, function: Callable[[Context], None]) -> None:
         if problem.id == "user-wanted" and is_unchanged and context.session.ask_for_login():
             function(context)
             return
+        from balsad.balsadm.invocation.privileges import with_sudo_advice
+
+        problem = with_sudo_advice(context, problem)
         add_way_out(context, problem)
         raise problem from problem.__cause__
 

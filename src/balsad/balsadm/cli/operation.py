@@ -25,7 +25,7 @@ def make_runner(context: Context) -> Runner:
     refuse_for_pods(context)
     common = {*context.command.root.persistent_flags.flags, "yes"}
     given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
-    flags = [word for name in given for word in _as_typed(context, name)]
+    flags = [word for name in given for word in context.as_typed(name)]
     context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *flags)
     decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
     values = {flag.former_name or flag.name: flag.value for flag in decisive}
@@ -66,10 +66,6 @@ def start(context: Context, *, supersedes: bool = False) -> Runner:
     if not supersedes:
         refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
     return runner
-
-
-def _as_typed(context: Context, name: str) -> list[str]:
-    return [f"--{name}"] if context.flags.flags[name].value is True else context.given(name)
 
 
 def _observe_s(text: str) -> float | None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member, read_linearizably
 from balsad.balsadm.cluster.probing import reach as reach
 from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
@@ -202,6 +203,7 @@ async def probe_members(
 ) -> list[MemberStatus]:
     """Probe and classify the given members, sorted by name."""
     timeout_s = min(timeout_s, PROBE_TIMEOUT_S)
+    routes.prepare([url for member in listed for url in member.clientURLs])
     ordered = sorted(listed, key=lambda member: (member.name, member.ID))
     members = [MemberStatus(member, cluster_id=cluster_id) for member in ordered]
 

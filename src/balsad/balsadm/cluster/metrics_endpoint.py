@@ -25,8 +25,8 @@ def fetch_metrics(
 ) -> tuple[Metrics, ClockBounds | None]:
     """`on_connect` gets the socket's own address. Raises OSError, HTTPException; ValueError for an HTTP error."""
     with closing(routes.connect_http(endpoint, tls, PROBE_TIMEOUT_S)) as connection:
-        if on_connect is not None:
-            on_connect(connection.sock.getsockname())
+        if on_connect is not None and (address := connection.sock.getsockname()):  # a tunnel has none
+            on_connect(address)
         requested = time.monotonic()
         connection.request("GET", "/metrics")
         response = connection.getresponse()

@@ -1,4 +1,4 @@
-"""Every connection to a member is opened here: members in pods and containers are not reached at their own addresses.
+"""Every connection to a member is opened here: in pods, containers or behind ssh, its own address is no route.
 
 Their URLs stay as they are everywhere else, so certificates are verified against the members' real names. A process
 works on one cluster, which `select` names.
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 _POLL_S: Final = 0.005
 _OPEN_S: Final = 15.0
+_Route = tuple[str, int] | str
+"""A TCP address, or the path of a socket."""
 
 
 class Containers(Protocol):
@@ -38,9 +40,20 @@ class Containers(Protocol):
     def route(self, host: str, port: int) -> tuple[str, int]: ...
 
 
+class Tunnels(Protocol):
+    """The members that only ssh reaches."""
+
+    def are_needed(self, endpoints: Sequence[tuple[str, int]]) -> bool: ...
+
+    def prepare(self, addresses: Sequence[tuple[str, int]]) -> None: ...
+
+    def route(self, host: str, port: int) -> _Route: ...
+
+
 class _Selection:
     def __init__(self) -> None:
         self.containers: Containers | None = None
+        self.tunnels: Tunnels | None = None
         self.statefulset: StatefulSet | None = None
         self.direct: set[tuple[str, int]] = set()
         """Endpoints from the operator that are no pods, such as a load balancer."""
@@ -71,6 +84,18 @@ def select_containers(containers: Containers) -> None:
     _selection.containers = containers
 
 
+def offer_tunnels(tunnels: Tunnels, endpoints: Sequence[str]) -> None:
+    """They are used if no endpoint is reached otherwise."""
+    if not (_selection.tunnels or _selection.containers) and tunnels.are_needed(list(map(_split, endpoints))):
+        _selection.tunnels = tunnels
+
+
+def prepare(urls: Sequence[str]) -> None:
+    """Call it before the timeouts of requests to these URLs begin. Raises Problem."""
+    if _selection.tunnels is not None:
+        _selection.tunnels.prepare(list(map(_split, urls)))
+
+
 def is_local_container(host: str) -> bool:
     return _selection.containers is not None and host.lower() in _selection.containers.hosts
 
@@ -81,7 +106,7 @@ def selected() -> StatefulSet | None:
 
 def close() -> None:
     """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
-    _selection.statefulset = _selection.containers = None
+    _selection.statefulset = _selection.containers = _selection.tunnels = None
     _selection.direct.clear()
     while _selection.opened:
         _selection.opened.pop().cleanups.close()
@@ -115,7 +140,12 @@ def etcdctl(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments
 
 def connect(host: str, port: int, timeout_s: float) -> socket.socket:
     """Raises OSError."""
-    return socket.create_connection(_route(host, port), timeout=timeout_s)
+    if not isinstance(route := _route(host, port), str):
+        return socket.create_connection(route, timeout=timeout_s)
+    with socket.socket(socket.AF_UNIX) as tunnel:
+        tunnel.settimeout(timeout_s)
+        tunnel.connect(route)
+        return tunnel.dup()
 
 
 def connect_http(endpoint: str, tls: SSLContext | None, timeout_s: float) -> HTTPConnection:
@@ -140,7 +170,8 @@ def routed_loop(loop: Loop, endpoints: Sequence[str]) -> Loop:
     from concurrent.futures import wait
 
     if (statefulset := selected()) is None:
-        return loop if _selection.containers is None else cast("Loop", _RoutedLoop(loop))
+        prepare(endpoints)
+        return cast("Loop", _RoutedLoop(loop)) if _selection.containers or _selection.tunnels else loop
     statefulset.pods()
     opening = [_route_in_thread(*_split(endpoint)) for endpoint in endpoints]
     has_failed = any(future.exception() for future in wait(opening, _OPEN_S).done)
@@ -158,11 +189,12 @@ def _split(url: str) -> tuple[str, int]:
     return "", 0
 
 
-def _route(host: str, port: int) -> tuple[str, int]:
+def _route(host: str, port: int) -> _Route:
     """Raises OSError. No other address that a pod advertises is contacted: here, it would be another server's."""
     statefulset = selected()
     if statefulset is None:
-        return (host, port) if _selection.containers is None else _selection.containers.route(host, port)
+        router = _selection.containers or _selection.tunnels
+        return (host, port) if router is None else router.route(host, port)
     if (host, port) in _selection.direct:
         return host, port
     try:
@@ -171,11 +203,11 @@ def _route(host: str, port: int) -> tuple[str, int]:
         raise OSError(f"Kubernetes: {problem.facts.get('reason', problem.id)}") from problem
 
 
-def _route_in_thread(host: str, port: int) -> Future[tuple[str, int]]:
+def _route_in_thread(host: str, port: int) -> Future[_Route]:
     """Not an executor: the command must be able to end while kubectl waits for a lost node."""
     from concurrent.futures import Future
 
-    future: Future[tuple[str, int]] = Future()
+    future: Future[_Route] = Future()
 
     def run() -> None:
         try:
@@ -188,7 +220,7 @@ def _route_in_thread(host: str, port: int) -> Future[tuple[str, int]]:
 
 
 class _RoutedLoop:
-    """An event loop whose TCP connections lead to pods or containers."""
+    """An event loop whose TCP connections lead to pods, containers or tunnels."""
 
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
@@ -210,4 +242,6 @@ class _RoutedLoop:
         route = _route_in_thread(host, port)
         while not route.done():
             await sleep(self._loop, _POLL_S)
-        return await self._loop.create_connection(make_wire, *route.result(), **options)
+        if isinstance(address := route.result(), str):
+            return await self._loop.create_unix_connection(make_wire, address, **options)
+        return await self._loop.create_connection(make_wire, *address, **options)

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
 UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
+_USE_SSH: Final = ("recover", "restore", "doctor", "top", "restart", "upgrade", "member", "certs")
 
 
 class Done(Exception):
@@ -48,6 +49,8 @@ class Context:
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
+        if name.startswith(("recover", "restore")):
+            self.output.backup_flags = self.given("target", "target-option", "identity")
         self.selects_copy = False
         """Whether `backups` are those of the second target."""
         self.session.complete = self._complete
@@ -69,6 +72,8 @@ class Context:
             from balsad.balsadm.invocation.detection import route_to_containers
 
             route_to_containers(connection.endpoints)
+        if connection.statefulset is None and not connection.discovery_srv:
+            self._offer_tunnels(connection)
         if connection.lacks_tls_files:
             from balsad.balsadm.invocation.detection import borrow_certificates
 
@@ -76,6 +81,16 @@ class Context:
                 self._has_borrowed = True
                 self.output.note("detected.certificates", host=connection.borrowed_from)
         return connection
+
+    def _offer_tunnels(self, connection: Connection) -> None:
+        """Not for services and monitoring: they must notice that a cluster's ports are closed."""
+        command = self.name.partition(" ")[0]
+        is_attended = command in _USE_SSH or (command == "status" and connection.cluster is None)
+        if is_attended and not self.given("skip-hosts", "print", "to-dir", "to-file"):
+            from balsad.balsadm.cluster import routes
+            from balsad.balsadm.hosts.transport.tunnels import SshTunnels
+
+            routes.offer_tunnels(SshTunnels(), connection.endpoints)
 
     def announce_cluster(self) -> None:
         """Say which cluster was found, if nothing has named one. Raises Problem if this machine has several."""
@@ -152,6 +167,10 @@ class Context:
         """These flags as they were given, for another command."""
         return given_flags(self.flags, *names)
 
+    def as_typed(self, name: str) -> list[str]:
+        """`given`, for a command that is printed."""
+        return [f"--{name}"] if self.flags.flags[name].value is True else self.given(name)
+
     @contextmanager
     def reporting(self) -> Iterator[None]:
         """A failure ends the block, and becomes one sentence and an exit code."""
@@ -163,7 +182,7 @@ class Context:
             self.output.fail(self.session.problem_of(error))
 
     def confirm(self, steps: Sequence[str]) -> None:
-        """Show the numbered plan and have the cluster's name typed. Returns if the answer is yes.
+        """Show the numbered plan and have the cluster's name typed, or `yes` if it has none.
 
         Raises: Done after --dry-run; Problem without a terminal, or if another name is typed.
         """
@@ -177,12 +196,14 @@ class Context:
             raise Done
         if self.flags.on("yes"):
             return
-        name = self.session.connection.label
+        connection = self.session.connection
+        name = connection.name or "yes"
         if self.output.format == "json" or not sys.stdin.isatty():
             raise Problem("not-agreed", code=REFUSED)
-        self.output.console.flush()
-        os.write(2, ("\n" + self.text("plan.type-name", name=name) + "\n> ").encode())
-        if sys.stdin.readline().strip() != name:
+        self.output.make_room()
+        question = self.text("plan.type-name", name=name) if connection.name else self.text("plan.type-yes")
+        os.write(2, f"{question}\n> ".encode())
+        if sys.stdin.readline().strip() not in (name, connection.label):
             raise Problem("other-name", code=REFUSED, name=name)
 
 

@@ -154,7 +154,7 @@ def _several_clusters(
 
 def borrow_certificates(given: Connection) -> Connection:
     """For https endpoints without any TLS file. It stays as it is if no member's settings can be read."""
-    with visiting(_VISIT_S):
+    with visiting(_VISIT_S, may_prompt=True):
         for url in given.endpoints:
             if _is_publicly_trusted(url):
                 break

@@ -47,6 +47,8 @@ class Output:
         self.findings: list[dict[str, object]] = []
         self.retry_command = ""
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
+        self.backup_flags: Sequence[str] = ()
+        """Those that were given to a repair. The next commands need them too."""
         self.next_commands: list[str] = []
         self._next_details: list[dict[str, object]] = []
         self._is_muted = False
@@ -82,7 +84,7 @@ class Output:
 
     def ask(self, text_id: str, /, **facts: object) -> None:
         """Print a question on standard error. The caller reads the answer."""
-        self.console.flush()
+        self.make_room()
         self.console.write_error(f"{printable(self.text(text_id, **facts))} ")
 
     @contextmanager
@@ -138,6 +140,11 @@ class Output:
         finally:
             meter.clear()
             self._meters.remove(meter)
+
+    def make_room(self) -> None:
+        """Call it before anything else writes to the terminal."""
+        self._clear_progress()
+        self.console.flush()
 
     def _cell(self, cell: str) -> str:
         return self._paint(printable(cell, keep=""), cell.color if isinstance(cell, Colored) else None)
@@ -197,7 +204,12 @@ class Output:
         runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
         if runs_in_pods and (comment := advice_for_pods(command, self.text)):
             return comment
-        return NextCommand(command).render(self._session.for_this_cluster)
+        rendered = NextCommand(command).with_flags(self.backup_flags).render(self._session.for_this_cluster)
+        if "SUDO_COMMAND" in os.environ and self.format != "json":
+            from balsad.balsadm.base.sudo import typed_sudo
+
+            return re.sub(r"(?:^|(?<=&& ))balsadm(?= )", lambda _: typed_sudo() or "balsadm", rendered)
+        return rendered
 
     def record_failure(self, problem: Problem) -> None:
         """Set the exit code and add the problem to the JSON object, without printing it."""

@@ -13,6 +13,7 @@ from balsad.balsadm.backup.source import Source
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.connection import make_client, page_tls
 from balsad.balsadm.cluster.member_records import Membership, listed_members
@@ -216,6 +217,7 @@ class ClusterClient(BlockingClient):
                 return None
             return listed_members(listed, status.raftAppliedIndex, endpoint)
 
+        routes.prepare(endpoints)
         self._errors = {}
         responses = self.run(run_concurrently(self.client, map(members_at, dict.fromkeys(endpoints))))
         return [response for response in responses if response is not None]

@@ -153,7 +153,9 @@ class CommandSupervisor(ShellSupervisor):
     @property
     def _machine(self) -> Machine:
         # With sudo, a start command that was written for the ssh user would run the server as root.
-        return replace(machine_of(self.host), as_root=False)
+        # Commands that only call sudo are run as root, because their own sudo could not ask for a password.
+        is_sudo = all(re.fullmatch(r"sudo [\w@=:,./ -]+", command) for command in (self.host.stop, self.host.start))
+        return replace(machine_of(self.host), as_root=is_sudo and self.host.uses_sudo)
 
 
 def _is_defined(member: Installation) -> bool:

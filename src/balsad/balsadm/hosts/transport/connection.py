@@ -20,7 +20,7 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import IO, Any, Final, NamedTuple
@@ -67,15 +67,17 @@ class Interrupted(Exception):
 class Connection:
     """The shell ends with its input, and so with this process."""
 
-    def __init__(self, command: Sequence[str], *, linger_s: int = 0) -> None:
+    def __init__(self, command: Sequence[str], *, linger_s: int = 0, launch: Mapping[str, Any] | None = None) -> None:
         """`linger_s`: how long the shell stays after a call with input, for a program that could lose its last output.
 
-        Raises OSError.
+        `launch` are more arguments for `Popen`. Raises OSError.
         """
         self._log = tempfile.TemporaryFile()  # noqa: SIM115
         try:
             pipe = subprocess.PIPE
-            self._process = subprocess.Popen(command, bufsize=0, stdin=pipe, stdout=pipe, stderr=self._log)
+            self._process = subprocess.Popen(
+                command, bufsize=0, stdin=pipe, stdout=pipe, stderr=self._log, **launch or {}
+            )
         except OSError:
             self._log.close()
             raise

@@ -6,7 +6,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from contextvars import ContextVar
-from typing import ClassVar, Final
+from dataclasses import dataclass
+from typing import Any, ClassVar, Final, Self
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import place_of
@@ -33,8 +34,25 @@ def reusing_shells() -> Iterator[None]:
             pool.close()
 
 
+@dataclass(frozen=True, slots=True)
+class Refusal:
+    """A failure of access, which is no sign that the host is lost."""
+
+    test: str
+    """A command that fails in the same way or, after a change of the host key, accepts the new one."""
+    has_changed_key: bool = False
+    needs_terminal: bool = False
+    """Whether a prompt could have helped."""
+
+
 class HostUnreachable(Problem):
     """The connection to a host failed or broke."""
+
+    refusal: Refusal | None = None
+
+    def refused(self, refusal: Refusal | None) -> Self:
+        self.refusal = refusal
+        return self
 
     def __init__(self, host: str, member: str, reason: str) -> None:
         super().__init__("host-unreachable", host=host, member=member, reason=reason)
@@ -93,6 +111,10 @@ class Transport(ABC):
     def command(self) -> list[str]:
         """The local command that starts a POSIX shell on the host."""
 
+    def launch(self) -> dict[str, Any]:
+        """More arguments for the `Popen` of `command`."""
+        return {}
+
     def prepare(self, script: str, *, as_root: bool) -> str:
         """The script, with what makes it run as the right user."""
         return LOGIN.call("run_with_umask", script) if as_root else script
@@ -106,7 +128,7 @@ class Transport(ABC):
 
     def _connect(self) -> Connection:
         try:
-            return Connection(self.command())
+            return Connection(self.command(), launch=self.launch())
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
 

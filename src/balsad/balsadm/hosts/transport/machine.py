@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import tarfile
-import time
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +14,7 @@ from typing import IO, Final, TypeVar, cast
 from urllib.parse import urlsplit
 
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Consumer, Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import FilesInUse as FilesInUse
 from balsad.balsadm.hosts.transport.interface import HostFailed as HostFailed
@@ -60,10 +60,10 @@ def visiting(duration_s: float, *, uses_ssh: bool = True, may_prompt: bool = Fal
 
     Yields a function that starts the time again, for the hosts that have not failed.
     """
-    visit = _Visit(time.monotonic() + duration_s, uses_ssh)
+    visit = _Visit(ATTENDANCE.clock() + duration_s, uses_ssh)
 
     def renew() -> None:
-        visit.deadline = time.monotonic() + duration_s
+        visit.deadline = ATTENDANCE.clock() + duration_s
 
     token = _visit.set(visit)
     try:
@@ -143,8 +143,8 @@ class Machine:
         if not visit.uses_ssh and isinstance(self._transport, SshTransport):
             raise HostSkipped(self.place, self.member, "ssh is not used")
         if failure := visit.failures.get(self.ssh):
-            raise type(failure)(self.place, self.member, str(failure.facts["reason"]))
-        limit_s = max(round(visit.deadline - time.monotonic()), _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S)
+            raise type(failure)(self.place, self.member, str(failure.facts["reason"])).refused(failure.refusal)
+        limit_s = max(round(visit.deadline - ATTENDANCE.clock()), _VISIT_CONNECT_S if self.ssh else _VISIT_LOCAL_S)
         try:
             return self._call(command, send, consume, min(timeout_s, limit_s))
         except HostUnreachable as problem:

@@ -1,97 +1,100 @@
 """Hosts that the system's `ssh` reaches.
 
-A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becomes root through `sudo -n` if possible.
+A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becomes root through sudo if possible.
 """
 
 from __future__ import annotations
 
-import atexit
-import os
-import re
-import shutil
 import socket
-import subprocess
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from functools import cache
-from typing import Final
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any, Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.hosts.transport.connection import Interrupted
-from balsad.balsadm.hosts.transport.interface import LOGIN, LoginFailed, Transport, describe_failure
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
+from balsad.balsadm.hosts.transport.connection import Completed, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import (
+    LOGIN,
+    HostTimeout,
+    HostUnreachable,
+    LoginFailed,
+    Refusal,
+    SshMissing,
+    Transport,
+    describe_failure,
+)
+from balsad.balsadm.hosts.transport.logins import CONNECT_TIMEOUT, LOGIN_S, LOGINS, refusal_in, refusal_of
+from balsad.balsadm.hosts.transport.script import assign
+from balsad.balsadm.hosts.transport.ssh_master import KEEPALIVE, LoginError, Master
 
-# A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
-_SSH: Final = ("ssh", "-T", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15")
 _SSH_FAILED: Final = 255
-_CONFIG_S: Final = 30
-_DEFAULT_CIPHER: Final = "chacha20-poly1305@openssh.com"
-_FAST_CIPHER: Final = "aes128-gcm@openssh.com"
-"""Processors implement it, so that a transfer of data takes less time."""
-_SOCKET_PARENT: Final = re.compile(r"/[\w./-]{0,27}", re.ASCII)
-"""A socket's path has at most 103 bytes on macOS. balsadm's directory takes 17 of them, and ssh's name 58."""
-_batch_options: list[str] = []
 
 
 @contextmanager
 def without_prompts(*options: str) -> Iterator[None]:
     """During the block, ssh fails instead of asking for a password or about a host key. Applies to all threads."""
     added = ["-oBatchMode=yes", *options]
-    _batch_options.extend(added)
+    ATTENDANCE.batch_options.extend(added)
     try:
         yield
     finally:
-        del _batch_options[-len(added) :]
+        for option in added:
+            ATTENDANCE.batch_options.remove(option)
 
 
 class SshTransport(Transport):
+    _master: Master | None = None
+    _login_s = LOGIN_S
+    _needs_root = False
+
     @staticmethod
     def reaches(address: str) -> bool:
         return bool(address)
 
+    def log_in(self) -> Master | None:
+        """None for an ssh that cannot share connections, so that each call logs in."""
+        try:
+            self._master = LOGINS.master(self.address, self._login_s)
+        except LoginError as error:
+            raise HostUnreachable(self.place, self.member, error.reason).refused(refusal_of(error)) from None
+        except Interrupted as interrupted:
+            if interrupted.is_late:
+                raise HostTimeout(self.place, self.member, f"no response within {self._login_s:g} s") from None
+            raise self.interruption(interrupted) from None
+        except OSError as error:
+            raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
+        return self._master
+
     def command(self) -> list[str]:
-        # ssh uses the first value that an option is given.
-        return [*_SSH[:2], *_batch_options, *_SSH[2:], *_tuning(self.address), "--", self.address, "sh"]
+        # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
+        options = ["-T", *ATTENDANCE.batch_options, CONNECT_TIMEOUT, KEEPALIVE]
+        if (master := self.log_in()) is not None:
+            return [*master.client(*options), "sh"]
+        return ["ssh", *options, *([] if ATTENDANCE.may_prompt else ["-oBatchMode=yes"]), "--", self.address, "sh"]
+
+    def launch(self) -> dict[str, Any]:
+        """Like a local script, a call stays in the process group that Ctrl+C ends."""
+        return {} if self._master is None else self._master.destination.account.launch(may_prompt=True)
 
     def prepare(self, script: str, *, as_root: bool) -> str:
+        self._needs_root = as_root
         return LOGIN.call("run_as_root", script) if as_root else script
 
+    def call(self, request: Request) -> Completed:
+        self._login_s = min(request.timeout_s, LOGIN_S)
+        self.command()  # logs in, which may ask for the password
+        if self._needs_root and (login := LOGINS.known(self.address)) and login.sudo_password:
+            request = replace(request, script=f"{assign(sudo_password=login.sudo_password).text}\n{request.script}")
+        return super().call(request)
+
     def interruption(self, interrupted: Interrupted) -> Problem:
-        if interrupted.has_begun or not 0 <= interrupted.code < _SSH_FAILED:
-            return super().interruption(interrupted)
         reason = describe_failure(interrupted.code, interrupted.output, interrupted.errors)
-        return LoginFailed(self.place, self.member, reason)
-
-
-@cache
-def _tuning(address: str) -> tuple[str, ...]:
-    """Options for one shared connection and a fast cipher, where the operator's own config leaves the choice."""
-    try:
-        config = subprocess.run(
-            ["ssh", "-G", "--", address], stdin=subprocess.DEVNULL, capture_output=True, timeout=_CONFIG_S, check=True
-        )
-    except subprocess.SubprocessError:  # before OpenSSH 6.8; the call itself reports any other cause
-        return ()
-    options = []
-    if not re.search(rb"(?m)^controlpath (?!none$)", config.stdout) and (directory := _sockets()):
-        options += ["ControlMaster=auto", f"ControlPath={directory}/%C", "ControlPersist=15"]
-    ciphers = "".join(re.findall(r"(?m)^ciphers (\S+)", config.stdout.decode(errors="replace"))).split(",")
-    if ciphers[0] == _DEFAULT_CIPHER and _FAST_CIPHER in ciphers:
-        options.append(f"Ciphers={','.join(dict.fromkeys([_FAST_CIPHER, *ciphers]))}")
-    return tuple(word for option in options for word in ("-o", option))
-
-
-@cache
-def _sockets() -> str:
-    """A directory that lasts as long as this process; empty if none has a path that ssh accepts for a socket."""
-    for parent in (tempfile.gettempdir(), os.environ.get("XDG_RUNTIME_DIR", ""), "/tmp"):
-        if _SOCKET_PARENT.fullmatch(parent):
-            with suppress(OSError):
-                directory = tempfile.mkdtemp(prefix="balsadm-", dir=parent)
-                atexit.register(shutil.rmtree, directory, ignore_errors=True)
-                return directory
-    return ""
+        if interrupted.has_begun or not 0 <= interrupted.code < _SSH_FAILED:
+            return HostUnreachable(self.place, self.member, reason).refused(refusal_in(self.address, reason))
+        return LoginFailed(self.place, self.member, reason).refused(Refusal(command_line("ssh", self.address, "id")))
 
 
 def ssh_to(address: str) -> str:

@@ -106,6 +106,7 @@ TEXTS: Final[dict[str, str]] = {
     "ago.days": "{count} days ago",
     "finding.otherwise": "If that does not help: {command}",
     "plan.type-name": "To continue, type the name of the cluster ({name}):",
+    "plan.type-yes": "To continue, type yes:",
     "progress.checksum": "Computing the checksum",
     "progress.unpack": "Unpacking the snapshot",
     "progress.check-pages": "Checking the pages of the database",

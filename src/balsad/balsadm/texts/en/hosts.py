@@ -7,6 +7,12 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "problem.data-dir-differs": "{member} on {host} uses {path} according to {source}, but {other} according to {other_source}, so it could start with other data. Nothing was changed. Correct the wrong setting. If you are moving the data, stop the member and finish the move first.",
     "problem.host-permission": 'Permission denied for {path} on {host}, the host of {member}. Nothing was changed. Allow the ssh user to run `sudo -n sh`, or set {member} = {{ ssh = "root@HOST" }} under [clusters.NAME.hosts] in the cluster file. For a member on this machine, run this command as root.',
+    "problem.needs-root": "This user cannot read {path}, so balsadm needs root on this machine. Nothing was changed.",
+    "problem.no-forwarding": "Port {port} of {host} cannot be reached from here, and its sshd does not forward connections (AllowTcpForwarding). Run balsadm on a member's host.",
+    "access.sudo-again": "Sorry, try again. [sudo] password for {user} on {host}:",
+    "access.sudo-password": "[sudo] password for {user} on {host}:",
+    "access.tunnel": "The members' ports are closed to this machine, so they are reached through ssh.",
+    "access.as-user": "root cannot log in to the hosts, so ssh runs as {user}.",
     "problem.unit-not-reloaded": "The files of {service} on {host} have changed since systemd loaded them, so the next settings of {member} are unknown. Nothing was changed. First run: {command}",
     "problem.unit-cannot-start": "systemd on {host} would not restart {member}, because of these directives of {service}: {directives}. Nothing was changed. Restore what they require, or correct the unit and run `systemctl daemon-reload`.",
     "problem.unit-transient": "{service} on {host} is a transient unit, which systemd deletes when {member} stops. Nothing was changed. Run the member from a unit file, or set `stop` and `start` for it under [clusters.NAME.hosts] in the cluster file.",

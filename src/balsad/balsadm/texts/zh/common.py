@@ -106,6 +106,7 @@ TEXTS: Final[dict[str, str]] = {
     "ago.days": "{count} 天前",
     "finding.otherwise": "如果仍未解决：{command}",
     "plan.type-name": "如需继续，请输入集群名称（{name}）：",
+    "plan.type-yes": "如需继续，请输入 yes：",
     "progress.checksum": "正在计算校验和",
     "progress.unpack": "正在解包快照",
     "progress.check-pages": "正在检查数据库页",

@@ -7,6 +7,12 @@ from typing import Final
 TEXTS: Final[dict[str, str]] = {
     "problem.data-dir-differs": "根据 {source}，{host} 上的 {member} 使用 {path}；根据 {other_source} 则是 {other}，因此它可能以其他数据启动。未做任何更改。请修正错误的配置。如果正在迁移数据，请先停止该成员并完成迁移。",
     "problem.host-permission": '没有权限访问 {member} 所在主机 {host} 上的 {path}。未做任何更改。请允许 ssh 用户执行 `sudo -n sh`，或在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ ssh = "root@HOST" }}。如果成员在本机，请以 root 身份运行此命令。',
+    "problem.needs-root": "当前用户无法读取 {path}，因此 balsadm 在本机上需要 root 权限。未做任何更改。",
+    "problem.no-forwarding": "本机无法连接 {host} 的端口 {port}，且其 sshd 不允许转发连接（AllowTcpForwarding）。请在成员的主机上运行 balsadm。",
+    "access.sudo-again": "密码错误，请重试。[sudo] {user} 在 {host} 上的密码：",
+    "access.sudo-password": "[sudo] {user} 在 {host} 上的密码：",
+    "access.tunnel": "本机无法直接连接成员的端口，因此通过 ssh 连接。",
+    "access.as-user": "root 无法登录这些主机，因此以 {user} 的身份运行 ssh。",
     "problem.unit-not-reloaded": "{host} 上 {service} 的文件在 systemd 加载后被修改过，无法确定 {member} 下次启动时的配置。未做任何更改。请先运行：{command}",
     "problem.unit-cannot-start": "{host} 上的 systemd 将无法重启 {member}，原因是 {service} 的以下指令：{directives}。未做任何更改。请恢复它们所需的内容，或修正单元后运行 `systemctl daemon-reload`。",
     "problem.unit-transient": "{host} 上的 {service} 是临时单元，{member} 停止后 systemd 会将其删除。未做任何更改。请改用单元文件运行该成员，或在集群文件的 [clusters.NAME.hosts] 下为它设置 `stop` 和 `start`。",

@@ -1,0 +1,104 @@
+"""The command that logins belong to: its output, its terminal, and what must end with it. One for each process."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Final
+
+from balsad.balsadm.output.printer import Output
+
+
+class Attendance:
+    """It may be used from several threads."""
+
+    def __init__(self) -> None:
+        self.output: Output | None = None
+        self.batch_options: list[str] = []
+        """Options for ssh. While there are any, nothing prompts."""
+        self.named_hosts: frozenset[str] = frozenset()
+        """The hosts of the endpoints that the operator has given."""
+        self._cleanups = ExitStack()
+        self._noted: set[str] = set()
+        self._terminal = threading.Lock()
+        self._prompted_s = 0.0
+        self._prompting_since = 0.0
+
+    @contextmanager
+    def of_command(self, output: Output) -> Iterator[None]:
+        self.output = output
+        try:
+            yield
+        finally:
+            self.close()
+
+    def at_end(self, cleanup: Callable[[], object]) -> None:
+        self._cleanups.callback(cleanup)
+
+    def close(self) -> None:
+        self.output = None
+        self._noted.clear()
+        self._cleanups.close()
+
+    def note(self, text_id: str, /, **facts: object) -> None:
+        """Each sentence is printed once."""
+        if self.output is not None and (text := self.output.text(text_id, **facts)) not in self._noted:
+            self._noted.add(text)
+            self.output.log(text)
+
+    @property
+    def may_prompt(self) -> bool:
+        """A background job has a terminal too, but is stopped when it reads that."""
+        if self.output is None or self.batch_options:
+            return False
+        for descriptor in (0, 2):
+            with suppress(OSError):
+                return os.tcgetpgrp(descriptor) == os.getpgrp()
+        return False
+
+    @contextmanager
+    def prompting(self) -> Iterator[None]:
+        """One block at a time has the terminal."""
+        with self._terminal:
+            if self.output is not None:
+                self.output.make_room()
+            self._prompting_since = time.monotonic()
+            try:
+                yield
+            finally:
+                self._prompted_s += time.monotonic() - self._prompting_since
+                self._prompting_since = 0.0
+
+    def clock(self) -> float:
+        """For deadlines: it stands still while the operator is asked."""
+        return (self._prompting_since or time.monotonic()) - self._prompted_s
+
+    def read_password(self, text_id: str, /, **facts: object) -> str:
+        """Within `prompting`. Empty if the operator gives none."""
+        import termios
+        from getpass import getpass
+
+        from balsad.balsadm.output.terminal import printable
+
+        if self.output is None:
+            return ""
+        descriptor = 0 if os.isatty(0) else 2
+        modes = termios.tcgetattr(descriptor)
+
+        def restore_echo() -> None:
+            """Ctrl+C ends the command while this thread still reads."""
+            with suppress(termios.error):
+                if self._prompting_since:
+                    termios.tcsetattr(descriptor, termios.TCSANOW, modes)
+
+        self.at_end(restore_echo)
+        try:
+            return getpass(printable(self.output.text(text_id, **facts)) + " ").replace("\0", "")
+        except (EOFError, UnicodeError):
+            return ""
+
+
+ATTENDANCE: Final = Attendance()

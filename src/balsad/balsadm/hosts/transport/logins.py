@@ -1,0 +1,262 @@
+"""The logins of this process: one for each host, made at its first call and kept until the command ends.
+
+    1. Without a prompt, all hosts at once: as this user and, under sudo, as the user who has called sudo.
+    2. If a host has refused that and there is a terminal: ssh asks, for one host at a time.
+    3. If the host's sudo wants a password: balsadm asks, and keeps it in memory.
+
+A host that has refused the operator's answers is not asked again. The checking of host keys is left to ssh.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import threading
+from collections import defaultdict
+from contextlib import closing, nullcontext
+from dataclasses import dataclass, field
+from typing import Final
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
+from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
+from balsad.balsadm.hosts.transport.interface import LOGIN, Refusal, describe_failure
+from balsad.balsadm.hosts.transport.ssh_config import Account, SshDestination, accounts, aliases_of, resolve
+from balsad.balsadm.hosts.transport.ssh_master import LoginError, Master
+
+CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
+LOGIN_S: Final = 60.0
+_PROMPT_S: Final = 600.0
+_SUDO_ATTEMPTS: Final = 3
+_JUMPS_MAX: Final = 8
+_CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
+_NEEDS_INPUT: Final = re.compile(r"Permission denied|Host key verification failed")
+_WRONG_ANSWER: Final = re.compile(r"password|keyboard-interactive|Host key verification failed|no response|Too many")
+_NOT_LOST: Final = re.compile(
+    r"(?i)permission denied|host key|connection refused|authentication|password|sudo|unable to negotiate|prohibited"
+    r"|bad (owner|configuration)|connection (closed|reset) by (?!UNKNOWN|remote host|peer)"
+)
+"""The host has responded, or the fault is in this machine's configuration."""
+
+
+class JumpError(LoginError):
+    """It says nothing about the host behind the jump host."""
+
+
+class SudoError(LoginError):
+    pass
+
+
+@dataclass(slots=True)
+class HostLogin:
+    master: Master | None = None
+    failure: LoginError | None = None
+    """Set once the operator's answers were refused."""
+    is_checked: bool = False
+    wants_password: bool = False
+    sudo_password: str = field(default="", repr=False)
+    mutex: threading.RLock = field(default_factory=threading.RLock)
+
+
+class Logins:
+    """It may be used from several threads."""
+
+    def __init__(self) -> None:
+        self._logins: dict[SshDestination, HostLogin] = {}
+        self._by_address: dict[str, SshDestination] = {}
+        self._candidates: dict[tuple[str, str], list[SshDestination]] = {}
+        self._address_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
+
+    def known(self, address: str) -> HostLogin | None:
+        destination = self._by_address.get(address)
+        return None if destination is None else self._logins.get(destination)
+
+    def master(self, address: str, timeout_s: float = LOGIN_S) -> Master | None:
+        """None for an ssh that cannot share connections. Raises LoginError, Interrupted, OSError."""
+        with self._address_locks[address]:
+            known = self._by_address.get(address)
+            if not (candidates := [known] if known else self._resolve(address)):
+                return None
+            master = self._first_accepted(candidates, min(timeout_s, LOGIN_S))
+            self._by_address[address] = master.destination
+        if (user := master.destination.account.entry) is not None:
+            ATTENDANCE.note("access.as-user", user=user.pw_name)
+        self._authorize_sudo(master)
+        return master
+
+    def _resolve(self, address: str) -> list[SshDestination]:
+        key = address, os.environ.get("PATH", "")
+        if key not in self._candidates:
+            ATTENDANCE.at_end(self._forget)
+            self._candidates[key] = [found for account in accounts() for found in self._destinations(account, address)]
+        working = {destination.account for destination in list(self._by_address.values())}
+        return sorted(self._candidates[key], key=lambda destination: destination.account not in working)
+
+    def _destinations(self, account: Account, address: str) -> list[SshDestination]:
+        """Behind another jump host, a private address is another machine. So an alias must fit the earlier logins."""
+        if (plain := resolve(account, address)) is None:
+            return []
+        proxies = {destination.proxy for destination in list(self._by_address.values())}
+        is_first = not proxies and address in ATTENDANCE.named_hosts
+        aliases = [
+            alias for alias in aliases_of(account, address) if is_first or alias.proxy in {plain.proxy, *proxies}
+        ]
+        if len(aliases) != 1:
+            return [plain]
+        return list(dict.fromkeys([*aliases, plain])) if aliases[0].proxy == plain.proxy else aliases
+
+    def _forget(self) -> None:
+        for login in list(self._logins.values())[::-1]:
+            if login.master is not None:
+                login.master.close()
+        for table in (self._logins, self._by_address, self._candidates):
+            table.clear()
+
+    def _first_accepted(self, candidates: list[SshDestination], timeout_s: float) -> Master:
+        failures: dict[SshDestination, LoginError | Interrupted] = {}
+        unreachable = set()
+        for destination in candidates:
+            if destination.route in unreachable:
+                continue
+            try:
+                return self._with_shell(destination, timeout_s, may_prompt=False)
+            except (LoginError, Interrupted) as error:
+                failures[destination] = error
+                if _rank(error) == 0:
+                    unreachable.add(destination.route)
+        # The operator knows the answers for their own user, and can repeat its login.
+        ordered = sorted(failures, key=lambda destination: destination.account.entry is None)
+        has_changed_key = any(_CHANGED_KEY.search(_reason(error)) for error in failures.values())
+        for destination in ordered if _may_ask() and not has_changed_key else ():
+            if _NEEDS_INPUT.search(_reason(failures[destination])):
+                try:
+                    return self._with_shell(destination, timeout_s, may_prompt=True)
+                except LoginError as error:
+                    failures[destination] = error
+                    if _WRONG_ANSWER.search(error.reason):
+                        break
+        raise max((failures[destination] for destination in ordered), key=_rank)
+
+    def _with_shell(self, destination: SshDestination, timeout_s: float, *, may_prompt: bool) -> Master:
+        """Cloud images accept root's key, and then only print which user to log in as."""
+        master = self._connect(destination, timeout_s, may_prompt, _JUMPS_MAX)
+        login = self._logins.setdefault(destination, HostLogin())
+        with login.mutex:
+            if not login.is_checked:
+                login.wants_password = _run(master, LOGIN.call("sudo_wants_password"), timeout_s).code == 0
+                login.is_checked = True
+        return master
+
+    def _connect(self, destination: SshDestination, timeout_s: float, may_prompt: bool, jumps: int) -> Master:
+        login = self._logins.setdefault(destination, HostLogin())
+        with login.mutex:
+            if login.failure is not None:
+                raise login.failure
+            if login.master is not None:
+                if login.master.is_open:
+                    return login.master
+                login.master.close()
+            jump = None
+            if jumps and (jump_host := destination.jump_host()) is not None:
+                try:
+                    jump = self._connect(jump_host, timeout_s, may_prompt, jumps - 1)
+                except LoginError as error:
+                    raise JumpError(error.destination, error.reason, has_prompted=error.has_prompted) from None
+            with ATTENDANCE.prompting() if may_prompt else nullcontext():
+                may_prompt = may_prompt and _may_ask()  # the command may have ended meanwhile
+                options = [*ATTENDANCE.batch_options, CONNECT_TIMEOUT, *([] if may_prompt else ["-oBatchMode=yes"])]
+                if may_prompt and "proxycommand" in destination.settings:
+                    options = []  # the timeout would include the prompts of that command
+                master = login.master = Master(destination, jump)
+                try:
+                    master.open(options, _PROMPT_S if may_prompt else timeout_s, may_prompt=may_prompt)
+                except LoginError as error:
+                    master.close()
+                    login.failure = error if may_prompt and _rank(error) else None
+                    raise
+            return master
+
+    def _authorize_sudo(self, master: Master) -> None:
+        """Without a password, commands run as the ssh user, who may own the member."""
+        destination = master.destination
+        login = self._logins.setdefault(destination, HostLogin())
+        with login.mutex:
+            if login.failure is not None:
+                raise login.failure
+            if not (login.wants_password and ATTENDANCE.may_prompt):
+                return
+            with ATTENDANCE.prompting():
+                for attempt in range(_SUDO_ATTEMPTS):
+                    text_id = "access.sudo-again" if attempt else "access.sudo-password"
+                    password = ATTENDANCE.read_password(text_id, user=destination.user, host=destination.name)
+                    done = _run(master, LOGIN.call("test_sudo", sudo_password=password), LOGIN_S) if password else None
+                    if done is None or done.code == 0:
+                        login.wants_password, login.sudo_password = False, password
+                        return
+                    reason = describe_failure(done.code, "", done.errors.rpartition("\n")[2])
+                    if not re.search(r"(?i)incorrect|try again|authentication failed", done.errors):
+                        break
+                    reason = "sudo: incorrect password"
+            login.failure = SudoError(destination, reason, has_prompted=True)
+            raise login.failure
+
+
+def _may_ask() -> bool:
+    """An operator's own askpass program needs no terminal."""
+    has_askpass = os.environ.get("SSH_ASKPASS_REQUIRE") == "force" and not ATTENDANCE.batch_options
+    return ATTENDANCE.may_prompt or has_askpass
+
+
+def _run(master: Master, script: str, timeout_s: float) -> Completed:
+    command = [*master.client("-T", CONNECT_TIMEOUT), "sh"]
+    with closing(Connection(command, launch=master.destination.account.launch())) as connection:
+        return connection.call(Request(script, timeout_s))
+
+
+def _reason(error: LoginError | Interrupted) -> str:
+    return error.reason if isinstance(error, LoginError) else ""
+
+
+def _rank(error: LoginError | Interrupted) -> int:
+    """How much a failure says about the host; 0 if that may be lost."""
+    if isinstance(error, Interrupted) or (refusal := refusal_of(error)) is None:
+        return int(isinstance(error, Interrupted))
+    return 2 if refusal.has_changed_key else 1
+
+
+def refusal_of(error: LoginError) -> Refusal | None:
+    """None if the host has not responded. The test is for the shell of the operator who has typed this command."""
+    destination = error.destination
+    sudo = ["sudo"] if destination.account != accounts()[-1] else []
+    ssh = [*sudo, "ssh", *destination.options]
+    if isinstance(error, SudoError):
+        return Refusal(command_line(*ssh, "-t", destination.name, "sudo", "sh", "-c", ":"))
+    if _CHANGED_KEY.search(error.reason) and not isinstance(error, JumpError):
+        removal = command_line(*sudo, "ssh-keygen", "-R", destination.known_as)
+        return Refusal(f"{removal} && {command_line(*ssh, destination.name, 'true')}", has_changed_key=True)
+    is_unanswered = error.has_prompted and error.reason.startswith("no response")
+    if not (isinstance(error, JumpError) or is_unanswered or _NOT_LOST.search(error.reason)):
+        return None
+    needs_terminal = not error.has_prompted and bool(_WRONG_ANSWER.search(error.reason))
+    batch = ["-oBatchMode=yes"] if not error.has_prompted and _NEEDS_INPUT.search(error.reason) else []
+    return Refusal(command_line(*ssh, *batch, destination.name, "true"), needs_terminal=needs_terminal)
+
+
+def refusal_in(address: str, reason: str) -> Refusal | None:
+    """For an ssh that cannot share connections, or a connection that has broken."""
+    test = command_line("ssh", address, "true")
+    if _CHANGED_KEY.search(reason):
+        removal = command_line("ssh-keygen", "-R", address.rpartition("@")[2])
+        return Refusal(f"{removal} && {test}", has_changed_key=True)
+    return Refusal(test) if _NOT_LOST.search(reason) else None
+
+
+def sudo_refusal(address: str) -> Refusal:
+    """For a host on which the ssh user has not become root."""
+    login = LOGINS.known(address)
+    name = login.master.destination.name if login and login.master else address
+    test = command_line("ssh", name, "sudo", "-n", "sh", "-c", ":")
+    return Refusal(test, needs_terminal=login is not None and login.wants_password)
+
+
+LOGINS: Final = Logins()

@@ -1,0 +1,176 @@
+"""`Master`: one authenticated OpenSSH connection, which all calls and port forwards to a host share.
+
+It ends with this process, however that ends: a watchdog waits for the end of a pipe. Ctrl+C does not end it, because
+an interrupted operation still releases its locks.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from balsad.balsadm.hosts.transport.interface import describe_failure
+from balsad.balsadm.hosts.transport.ssh_config import SshDestination
+
+KEEPALIVE: Final = "-oServerAliveInterval=15"
+_DEFAULT_CIPHER: Final = "chacha20-poly1305@openssh.com"
+_FAST_CIPHER: Final = "aes128-gcm@openssh.com"
+"""Processors implement it, so that a transfer of data takes less time."""
+_SOCKET_PARENT: Final = re.compile(r"/[\w./-]{0,55}", re.ASCII)
+"""A socket's path has at most 103 bytes on macOS, of which balsadm and ssh need 41."""
+_IGNORING_INTERRUPTS: Final = ("sh", "-c", 'trap "" INT; exec "$@"', "sh")
+_WATCHDOG: Final = ("sh", "-c", 'read -r _; kill "$1"; rm -rf "$2"', "sh")
+_NOISE: Final = re.compile(
+    r"(?m)^(Warning: Permanently added|Permission denied, please|stdio forwarding failed|.* by UNKNOWN port"
+    r"|kex_exchange_identification: Connection closed).*"
+)
+_POLL_S: Final = 0.005
+_CONTROL_S: Final = 10.0
+_LOG_BYTES: Final = 4096
+
+
+class LoginError(Exception):
+    def __init__(self, destination: SshDestination, reason: str, *, has_prompted: bool = False) -> None:
+        self.destination, self.reason, self.has_prompted = destination, reason, has_prompted
+
+
+class Master:
+    def __init__(self, destination: SshDestination, jump: Master | None) -> None:
+        """Raises OSError."""
+        self.destination = destination
+        self._jump = jump
+        self._cleanups = ExitStack()
+        self._log = self._cleanups.enter_context(tempfile.TemporaryFile())  # noqa: SIM115
+        self._directory = _socket_directory(destination)
+        self._cleanups.callback(shutil.rmtree, self._directory, ignore_errors=True)
+        self._socket = f"{self._directory}/master"
+        self._forwards: dict[str, str] = {}
+
+    @property
+    def is_open(self) -> bool:
+        return os.path.exists(self._socket)
+
+    def open(self, options: Sequence[str], timeout_s: float, *, may_prompt: bool) -> None:
+        """A master that the operator has already opened is used instead. Raises LoginError, OSError."""
+        destination, null = self.destination, subprocess.DEVNULL
+        if (own := destination.settings.get("controlpath")) and self._control(own, "-Ocheck").returncode == 0:
+            self._socket = own
+            return
+        sharing = ("-oControlMaster=yes", "-oControlPersist=no", f"-oControlPath={self._socket}")
+        # With a lower log level, ssh would not say why it has failed.
+        fixed = ("-N", "-oClearAllForwardings=yes", "-oLogLevel=INFO", KEEPALIVE, *sharing)
+        command = [*_IGNORING_INTERRUPTS, *self._command(*options, *fixed, *self._cipher())]
+        launch = destination.account.launch(may_prompt=may_prompt)
+        process = subprocess.Popen(command, stdin=null, stdout=null, stderr=self._log, **launch)
+        self._cleanups.callback(_end, process)
+        command = [*_WATCHDOG, str(process.pid), self._directory]
+        launch = destination.account.launch()
+        self._cleanups.callback(
+            _end, subprocess.Popen(command, stdin=subprocess.PIPE, stdout=null, stderr=null, **launch)
+        )
+        deadline = time.monotonic() + timeout_s
+        while not self.is_open:
+            if (code := process.poll()) is not None:
+                # The jump host's connection knows why it could not reach this host.
+                is_unreached = self._jump is not None and "Session open refused" in self.errors()
+                errors = self._jump.channel_error() if self._jump and is_unreached else ""
+                reason = describe_failure(code, "", errors or _NOISE.sub("", self.errors()).strip() or self.errors())
+                raise LoginError(destination, reason, has_prompted=may_prompt)
+            if time.monotonic() > deadline:
+                raise LoginError(destination, f"no response within {timeout_s:g} s", has_prompted=may_prompt)
+            time.sleep(_POLL_S)
+
+    def close(self) -> None:
+        self._cleanups.close()
+
+    def client(self, *options: str) -> list[str]:
+        """If the host allows no more sessions, ssh logs in again, but does not prompt."""
+        path = self._socket.replace("%", "%%")
+        return self._command("-oBatchMode=yes", "-oControlMaster=no", "-S", path, *options)
+
+    def errors(self) -> str:
+        with suppress(OSError, ValueError):  # closed by another thread
+            start = max(0, os.fstat(self._log.fileno()).st_size - _LOG_BYTES)
+            return os.pread(self._log.fileno(), _LOG_BYTES, start).decode(errors="replace")
+        return ""
+
+    def channel_error(self) -> str:
+        """Why the host has last failed to open a TCP connection."""
+        return "".join(re.findall(r"open failed: ([^\r\n]*)", self.errors())[-1:])
+
+    def accepts(self, address: str, timeout_s: float) -> bool:
+        """Whether the host can connect to HOST:PORT. A server that hangs keeps the connection open."""
+        try:
+            return self._control(self._socket, "-W", address, timeout_s=timeout_s).returncode == 0
+        except TimeoutError:
+            return True
+
+    def forward(self, address: str) -> str:
+        """A socket that leads to HOST:PORT. Unlike a local port, it is closed to other users. Raises OSError."""
+        if address not in self._forwards:
+            path = f"{self._directory}/{os.urandom(4).hex()}"
+            if (done := self._control(self._socket, "-Oforward", "-L", f"{path}:{address}")).returncode:
+                raise OSError(describe_failure(done.returncode, "", done.stderr))
+            self._forwards[address] = path
+        return self._forwards[address]
+
+    def _control(self, path: str, *options: str, timeout_s: float = _CONTROL_S) -> subprocess.CompletedProcess[str]:
+        """A request to the master, which never makes a connection of its own. Raises OSError."""
+        command = ["ssh", "-F", os.devnull, "-oProxyCommand=false", "-S", path, *options, "--", self.destination.name]
+        null, launch = subprocess.DEVNULL, self.destination.account.launch()
+        try:
+            return subprocess.run(
+                command, stdin=null, stdout=null, stderr=subprocess.PIPE, errors="replace", timeout=timeout_s, **launch
+            )
+        except subprocess.TimeoutExpired as error:
+            raise TimeoutError(f"ssh: no response within {timeout_s:g} s") from error
+
+    def _command(self, *options: str) -> list[str]:
+        destination = self.destination
+        if self._jump is None:
+            return destination.command(*options)
+        # ProxyJump would log in to the jump host again for each host, and ignore BatchMode.
+        proxy = shlex.join(self._jump.client("-W", f"[{destination.hostname}]:{destination.port}")).replace("%", "%%")
+        return ["ssh", f"-oProxyCommand={proxy}", "-p", destination.port, *options, "--", destination.name]
+
+    def _cipher(self) -> list[str]:
+        """Only where the operator's configuration leaves the choice."""
+        ciphers = self.destination.settings.get("ciphers", "").split(",")
+        if ciphers[0] != _DEFAULT_CIPHER or _FAST_CIPHER not in ciphers:
+            return []
+        return [f"-oCiphers={','.join(dict.fromkeys([_FAST_CIPHER, *ciphers]))}"]
+
+
+def _end(process: subprocess.Popen[bytes]) -> None:
+    """On SIGTERM, an ssh that is asking for a password restores the terminal."""
+    with process:
+        process.terminate()
+        try:
+            process.wait(_CONTROL_S)
+        except subprocess.TimeoutExpired:
+            process.kill()
+
+
+def _socket_directory(destination: SshDestination) -> str:
+    """Raises OSError. A full disk must not prevent a login, and root's own TMPDIR may be closed to another user."""
+    user = destination.account.entry
+    own = () if user else (os.environ.get("TMPDIR", ""), os.environ.get("XDG_RUNTIME_DIR", ""))
+    failure = OSError()
+    for parent in filter(_SOCKET_PARENT.fullmatch, (*own, "/tmp", "/dev/shm")):
+        try:
+            directory = tempfile.mkdtemp(prefix="balsadm-", dir=parent)
+        except OSError as error:
+            failure = error
+            continue
+        if user is not None:
+            os.chown(directory, user.pw_uid, user.pw_gid)
+        return directory
+    raise failure

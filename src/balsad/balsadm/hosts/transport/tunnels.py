@@ -1,0 +1,116 @@
+"""Reaches the members through ssh, from a machine such as a laptop that cannot connect to their ports.
+
+It applies only if no endpoint accepts a connection. Each host is then tried directly first. A host that refuses the
+connection may only have a stopped member, so it gets a tunnel once the port is seen to be open from inside.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import queue
+import socket
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.model.host import is_loopback
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
+
+if TYPE_CHECKING:
+    from balsad.balsadm.hosts.transport.ssh_master import Master
+
+Address = tuple[str, int]
+_DIRECT_S: Final = 1.5
+_INSIDE_S: Final = 1.0
+_OPEN_S: Final = 1.0
+"""For this long after a port was seen to be open, it is not tested again."""
+
+
+class SshTunnels:
+    """It may be used from several threads."""
+
+    def __init__(self) -> None:
+        self._errors: dict[str, OSError | None] = {}
+        """By host: the result of the last direct connection."""
+        self._prepared: set[str] = set()
+        self._tunnelled: set[str] = set()
+        self._open_at: dict[Address, tuple[float, str]] = {}
+
+    def are_needed(self, endpoints: Sequence[Address]) -> bool:
+        """Returns at the first endpoint that accepts a connection."""
+        ATTENDANCE.named_hosts = frozenset(host for host, _ in endpoints)
+        if not all(host and port and not is_loopback(host) for host, port in endpoints):
+            return False
+        results: queue.SimpleQueue[bool] = queue.SimpleQueue()
+        for address in endpoints:
+            threading.Thread(target=lambda own: results.put(self._connects(own)), args=[address], daemon=True).start()
+        return not any(results.get() for _ in endpoints)
+
+    def prepare(self, addresses: Sequence[Address]) -> None:
+        """Log in now, because that takes longer than the timeout of a request, and may prompt. Raises Problem."""
+        from balsad.balsadm.hosts.transport.machine import on_all
+
+        ports = {host: port for host, port in addresses if host and port and host not in self._prepared}
+        self._prepared.update(ports)
+        on_all(list(ports.items()), self._prepare)
+
+    def _prepare(self, address: Address) -> None:
+        from balsad.balsadm.hosts.transport.ssh import SshTransport, ssh_to
+
+        host = address[0]
+        if is_loopback(host) or not ssh_to(host) or (host not in self._errors and self._connects(address)):
+            return
+        with suppress(Problem):  # the survey reports it
+            SshTransport(host, "").log_in()
+        if (master := _master_of(host)) is None or isinstance(self._errors[host], ConnectionRefusedError):
+            return
+        if not self._inside(master, address) and "prohibited" in master.channel_error():
+            raise Problem("no-forwarding", code=REFUSED, host=host, port=address[1])
+
+    def route(self, host: str, port: int) -> Address | str:
+        """The address itself, or the path of a socket. Raises OSError."""
+        address = host, port
+        if self._errors.get(host, True) is None or (master := _master_of(host)) is None:
+            return address
+        is_dropped = host in self._errors and not isinstance(self._errors[host], ConnectionRefusedError)
+        is_decided = is_dropped or host in self._tunnelled
+        if not is_decided and self._connects(address):
+            return address
+        if not (inside := self._inside(master, address)):
+            raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
+        if not is_decided and self._connects(address):  # the member has just started
+            return address
+        self._tunnelled.add(host)
+        ATTENDANCE.note("access.tunnel")
+        return master.forward(inside)
+
+    def _connects(self, address: Address) -> bool:
+        try:
+            socket.create_connection(address, _DIRECT_S).close()
+        except (OSError, UnicodeError) as error:
+            self._errors[address[0]] = error if isinstance(error, OSError) else OSError(error)
+            return False
+        self._errors[address[0]] = None
+        return True
+
+    def _inside(self, master: Master, address: Address) -> str:
+        """The address as the host connects to it; empty if it cannot. It may not know an alias of ssh."""
+        seen_at, inside = self._open_at.get(address, (0.0, ""))
+        if time.monotonic() - seen_at < _OPEN_S:
+            return inside
+        for name in dict.fromkeys((address[0], master.destination.hostname)):
+            if master.accepts(inside := f"[{name}]:{address[1]}", _INSIDE_S):
+                self._open_at[address] = time.monotonic(), inside
+                return inside
+        return ""
+
+
+def _master_of(host: str) -> Master | None:
+    from balsad.balsadm.hosts.transport.logins import LOGINS
+
+    login = LOGINS.known(host)
+    return login.master if login and login.master and login.master.is_open else None
