@@ -25,8 +25,10 @@ def lose_data(operator, hosts):
 @contextmanager
 def moved_away(host, *names):
     host.run(f"cd ~ops/.ssh && mv {' '.join(names)} ..")
-    yield
-    host.run(f"cd ~ops && mv {' '.join(names)} .ssh")
+    try:
+        yield
+    finally:
+        host.run(f"cd ~ops && mv {' '.join(names)} .ssh")
 
 
 @contextmanager

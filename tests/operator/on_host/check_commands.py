@@ -53,6 +53,16 @@ def test_doctor_reports_what_would_block_a_repair() -> None:
     assert findings["repair-blocked"]["facts"]["problem"] == "restart-settings-invalid"
 
 
+def test_doctor_names_the_flags_that_a_config_file_overrides() -> None:
+    start = f"ExecStart={ETCD} --config-file=/srv/conf --data-dir=/srv/etcd --max-wals=9"
+    install({UNIT: service(start), "/srv/conf": f"{CONFIG}data-dir: /srv/etcd\n"})
+    sh("systemctl start etcd")
+
+    report = balsadm("doctor flags-ignored")
+
+    assert (report["code"], [finding["facts"]["flags"] for finding in report["findings"]]) == (0, ["--max-wals"])
+
+
 def test_the_upgrade_check_reads_the_process_of_a_start_script() -> None:
     script = f"#!/bin/sh\necho >> /srv/runs\nexec {COMMAND} --experimental-corrupt-check-time=5m\n"
     install({UNIT: service("ExecStart=/srv/start"), "/srv/start": script})

@@ -41,6 +41,7 @@ LAYOUTS = {
     "a bind mount": (BIND, "", "/srv/etcd", "", ["/srv/disk", "/srv/etcd"]),
     "the source of a bind mount": (BIND, "mount /srv/etcd", "/srv/etcd", "", ["/srv/disk", "/srv/etcd"]),
     "a bind mount made too early": (BIND, "mount /srv/etcd; mount /srv/disk", "/srv/etcd", "", ["/srv/etcd"]),
+    "a stale parent": (DISK, "mkdir /srv/disk/etcd; mount -t tmpfs tmpfs /srv/disk/etcd", "/srv/disk/etcd", "", []),
     "another disk": (DISK, "", "/srv/disk2/etcd", "", []),
     "a comment": (f"#{DISK}\n# {DISK}", "", "/srv/disk", "", []),
 }
@@ -50,7 +51,7 @@ LAYOUTS = {
 def mount_points(empty_host: None) -> Iterator[None]:
     sh("mkdir /srv/disk /srv/etcd")
     yield
-    sh(f"""for _ in 1 2; do for point in /srv/*; do umount -l "$point"; done; done
+    sh(f"""for _ in 1 2; do for point in /srv/disk/etcd /srv/*; do umount -l "$point"; done; done
         : > /etc/fstab; rm -f {MOUNT_UNIT}; systemctl daemon-reload""")
 
 

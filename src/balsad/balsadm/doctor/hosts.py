@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
@@ -51,7 +51,7 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output
     unread = dict.fromkeys([*facts.unread, *(result for result in results if isinstance(result, Unread))])
     return replace(
         facts,
-        host_findings=findings,
+        host_findings=(*findings, *ignored_flags(visits)),
         unread=tuple(item for item in unread if (item.source, item.about) not in blocked),
     )
 
@@ -67,6 +67,14 @@ def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts
         if time is not None
     )
     return replace(facts, certificates=(*facts.certificates, *expired))
+
+
+def ignored_flags(visits: Mapping[str, Visit]) -> Iterator[Finding]:
+    for name, visit in visits.items():
+        server = visit.installation.server
+        if server is not None and server.settings is not None and (flags := server.settings.ignored):
+            facts = {"flags": ", ".join(flags), "path": server.settings.config_path}
+            yield Finding(id="flags-ignored", about=name, severity="info", remedy="", facts=facts)
 
 
 def _is_experiment(installation: Installation) -> bool:

@@ -52,7 +52,7 @@ def read_metrics(
 
         known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
         try:
-            if (probe := probe_of(known, connection, uses_ssh=uses_ssh)) is None:
+            if (probe := probe_of(known, connection, uses_ssh=uses_ssh and connection.cluster is not None)) is None:
                 raise Problem("top-host-skipped") from error
             metrics, clock = probe.read_metrics()
         except Problem as problem:

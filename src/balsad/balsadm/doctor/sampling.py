@@ -38,7 +38,7 @@ def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids:
         session.client,
         session.connection,
         sources.output.text,
-        uses_ssh=uses_ssh,
+        uses_ssh=uses_ssh and session.connection.cluster is not None,
         probes=TAIL_PROBES,
         installations={name: visit.installation for name, visit in survey.visits.items()},
     )

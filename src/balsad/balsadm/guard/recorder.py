@@ -49,7 +49,9 @@ def _sample_into(store: SampleStore, context: Context, stop: threading.Event) ->
     with closing(SilentContext(context)) as silent:
         session = silent.session
         members = reachable_members(session.probe())
-        sampler = Sampler(session.client, session.connection, context.text, uses_ssh=True)
+        sampler = Sampler(
+            session.client, session.connection, context.text, uses_ssh=session.connection.cluster is not None
+        )
         try:
             session.call(sampler.start(members))
             silent_s = 0.0

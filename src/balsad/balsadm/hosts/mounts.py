@@ -1,7 +1,8 @@
 """Whether the disks of a member's data and WAL are mounted, as /etc/fstab and systemd's mount units expect.
 
 Data that is written below an empty mount point disappears at the next boot, and the old data returns. Every entry
-counts, also with `noauto` or `nofail`. Links are followed, and so are bind mounts to the disk of their source.
+counts, also with `noauto` or `nofail`, unless the data is on another disk that is mounted below it.
+Links are followed, and so are bind mounts to the disk of their source.
 The scripts that write data make the same check, with the same shell functions.
 """
 

@@ -42,6 +42,7 @@ from balsad.balsadm.config.file_changes import FileChange, SavedFiles
 from balsad.balsadm.history.sources import advising
 from balsad.balsadm.invocation.context import Context
 
+_INSTALL: Final = "sudo sh tools/balsadm_package/install"
 _POLL_S: Final = 0.5
 _START_S_MAX: Final = 120.0
 _BACKUP_S_MAX: Final = 3600.0
@@ -128,7 +129,9 @@ class Installation:
             systemd.systemctl("enable", self.unit)
             systemd.systemctl("restart", self.unit)  # a running unit would keep its old command
             return self._observe()
-        except BaseException:
+        except BaseException as error:
+            if has_started and isinstance(error, Problem) and systemd.could_not_execute(self._service):
+                self._context.output.find("job-not-executable", remedy=_INSTALL, path=self._job.command[0])
             self._undo(saved, has_started=has_started)
             raise
 

@@ -120,11 +120,9 @@ class HostProbe:
 def probe_of(
     member: KnownMember, connection: Connection, *, uses_ssh: bool, known: Installation | None = None
 ) -> HostProbe | None:
-    """None if it would need ssh, which is used only for a cluster in the cluster file."""
+    """None if it would need ssh, and that is not to be used."""
     settings = connection.host_settings(member.name)
-    if (uses_ssh and connection.cluster is not None) or not configured_host(
-        member.name, member.peer_urls, settings
-    ).ssh:
+    if uses_ssh or not configured_host(member.name, member.peer_urls, settings).ssh:
         return HostProbe(member, settings, known)
     return None
 

@@ -67,7 +67,7 @@ class Sampler:
         probes: int = 1,
         installations: Mapping[str, Installation] | None = None,
     ) -> None:
-        """`uses_ssh` applies to a cluster in the cluster file. Without `names_load`, no watch, log or usage is read.
+        """Without `names_load`, no watch, log or usage is read.
 
         `lists_clients`: read the hosts' socket tables also without a finding, and as often as their budget allows.
         `probes` is the number of timed reads in each reading of a member. `installations` are those already inspected.

@@ -114,6 +114,12 @@ FATAL = [
     ('"msg":"failed to commit tx","error":"write /d/member/snap/db: no space left on device"', "disk-full"),
     ('"msg":"failed to open database","error":"open /d/member/snap/db: permission denied"', "data-dir-not-accessible"),
     ('"msg":"failed to open WAL","error":"fileutil: file already locked"', "file-locked"),
+    ('"msg":"db file is flocked by another process, or taking too long"', "database-not-opened"),
+    ('"error":"cannot detect storage schema version: missing confstate information"', "schema-undetected"),
+    (
+        '"msg":"discovery failed","error":"cannot listen on TLS for [::]:2380: KeyFile and CertFile are not presented"',
+        "tls-without-key-pair",
+    ),
     (
         '"msg":"failed to open database","error":"read /d/db: structure needs cleaning"',
         "file-system-damaged",

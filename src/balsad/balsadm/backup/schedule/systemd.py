@@ -168,6 +168,11 @@ def invocation_id(service: str) -> str:
     return properties.get("InvocationID") or ("" if pid == "0" else f"{_PID_PREFIX}{pid}")
 
 
+def could_not_execute(service: str) -> bool:
+    """Whether its latest run has ended with systemd's own status 203/EXEC."""
+    return "ExecMainStatus=203" in systemctl("show", "--property=ExecMainStatus", service, check=False).split()
+
+
 def is_own_invocation(invocation: str) -> bool:
     """Whether this process belongs to that run. The main process of a service leads a session."""
     return invocation in (os.environ.get("INVOCATION_ID"), f"{_PID_PREFIX}{os.getsid(0)}")

@@ -38,6 +38,15 @@ def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
     return {finding_id: Check(recovery.from_backup_target(finding_id), (BACKUPS,), in_status=True, **fields)}
 
 
+def _from_hosts(finding_id: str, **fields: Any) -> dict[str, Check]:
+    """A finding that `doctor.hosts` makes."""
+    return {
+        finding_id: Check(
+            lambda facts: [own for own in facts.host_findings if own.id == finding_id], (HOSTS,), **fields
+        )
+    }
+
+
 def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check]:
     """A finding that `performance.diagnosis` makes and grades."""
     return {finding_id: Check(resources.from_sample(finding_id), (METRICS, SAMPLE, *needs), **fields)}
@@ -142,7 +151,7 @@ CHECKS: Final[dict[str, Check]] = {
     "cert-names": Check(setup.cert_names, (CERTIFICATES,), severity=WARNING, in_status=True),
     "cert-usage": Check(certificates.cert_usage, (CERTIFICATES,)),
     # ---- whether it could be restored and repaired
-    "repair-blocked": Check(lambda facts: facts.host_findings, (HOSTS,), severity=WARNING),
+    **_from_hosts("repair-blocked", severity=WARNING),
     "data-lost": Check(
         recovery.data_lost,
         (BACKUPS,),
@@ -203,6 +212,7 @@ CHECKS: Final[dict[str, Check]] = {
     "name-mismatch": Check(
         members.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT
     ),
+    **_from_hosts("flags-ignored"),
     "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
     "fragmented": Check(resources.fragmented, severity=WARNING),
     "cron-every-minute": Check(setup.cron_every_minute, (MACHINE,), severity=WARNING),

@@ -120,6 +120,16 @@ class MemberSettings:
         path = self.config_path
         return config_file.read_values(self.files[path]) if path else self.given
 
+    @property
+    def ignored(self) -> list[str]:
+        """The flags and variables that would have an effect without the config file."""
+        try:
+            values = self.values
+        except PARSE_ERRORS:
+            return []
+        names = (name for name, value in self.given.items() if name != "config-file" and values.get(name) != value)
+        return sorted(f"--{name}" if name in self.flags else _PREFIX + name.upper().replace("-", "_") for name in names)
+
     def host_path(self, path: str) -> str:
         """The path on the host of a file that a setting names."""
         path = os.path.normpath(os.path.join(self.directory, path))

@@ -60,11 +60,12 @@ time_syncs() {
     exec 3> "$file"
     rm "$file"
     fallocate -l "$2" /proc/self/fd/3 || truncate -s "$2" /proc/self/fd/3
-    dd if=/dev/null conv=fsync >&3
+    # The dd of uutils truncates even its standard output.
+    dd if=/dev/null conv=notrunc,fsync >&3
     IFS=. read -r started _ < /proc/uptime
     now=$started count=0
     while [ $count -lt $(($2 / $3)) ] && [ $((now - started)) -le "$4" ]; do
-        dd if=/dev/urandom bs="$3" count=1 conv=fdatasync 2>&1 >&3 || { echo 'dd failed' >&2; exit 1; }
+        dd if=/dev/urandom bs="$3" count=1 conv=notrunc,fdatasync 2>&1 >&3 || { echo 'dd failed' >&2; exit 1; }
         count=$((count + 1))
         IFS=. read -r now _ < /proc/uptime
     done

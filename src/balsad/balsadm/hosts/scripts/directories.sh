@@ -62,11 +62,12 @@ create_directories() {
             --shell /usr/sbin/nologin "$1"
     fi
     make_private "$2"
-    chown "${1:-root}:" "$2/"
+    owner=${1:-root}:$(id -g "${1:-root}") # with `USER:`, the chown of uutils leaves the group
+    chown "$owner" "$2/"
     # `member` is a file where `member remove` has moved the data aside.
     if [ -f "$2/member" ]; then rm "$2/member"; fi
     if [ -n "$3" ] && [ ! -d "$3" ]; then
         make_private "$3"
-        chown "${1:-root}:" "$3/"
+        chown "$owner" "$3/"
     fi
 }

@@ -48,6 +48,16 @@ is_mounted() {
     sed -e '/^[^ ]* [^ ]* autofs /d' -e 's/^[^ ]* \([^ ]*\) .*/\1/' -e 's/[\]040/ /g' /proc/mounts | grep -qxF -- "$1"
 }
 
+# POINT PATH. Whether the path is on a disk that is mounted below the point. Mounting the point would hide that disk.
+has_mount_below() {
+    inner=$2
+    while case $inner in "$1"/*) true ;; *) false ;; esac; do
+        if is_mounted "$inner"; then return 0; fi
+        inner=${inner%/*}
+    done
+    return 1
+}
+
 # PATH DEPTH. Prints the rows of `missing_mounts` for one path, and for the source of each bind mount above it.
 missing_above() (
     canonicalize "$1"
@@ -57,6 +67,7 @@ missing_above() (
         case $point in '' | /proc/* | /sys/* | /dev/hugepages | /dev/mqueue) continue ;; esac
         canonicalize "$point"
         case $path/ in "$canonical"/*) ;; *) case $1/ in "$point"/*) ;; *) continue ;; esac ;; esac
+        if has_mount_below "$canonical" "$path"; then continue; fi
         state=unmounted below=''
         if is_mounted "$canonical"; then state=''; fi
         case ,$options, in *,bind,* | *,rbind,*)

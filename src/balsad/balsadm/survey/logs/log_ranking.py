@@ -8,6 +8,7 @@ it was last logged an hour before the end of the log. Within each of the two gro
     3. a slow disk
     4. symptoms that many causes share, such as a lost peer
     5. slow or rejected requests
+    6. what a healthy member also logs when it starts or stops
 
 Of two messages with the same rank, the more recent comes first.
 """
@@ -51,6 +52,8 @@ _PROBES_MAX: Final = 15
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
 
+_SIGNALLED: Final = "stopped-by-signal"
+_REPEATED_WITHIN: Final = timedelta(minutes=15)
 _EXITS: Final = frozenset({"member-removed", "out-of-memory", "unit-not-started"})
 """These end the process without a fatal line."""
 _ALARMS: Final = frozenset({"no-space", "data-inconsistent", "corrupt"})
@@ -64,6 +67,7 @@ _RANKS: Final = {
     **dict.fromkeys(SYMPTOMS, 4),
     **dict.fromkeys(("invalid-auth-token", "key-not-found", "watch-canceled", "watch-compacted"), 5),
     **dict.fromkeys(("apply-slow", "read-slow", "many-watches", "compacted", "lease-not-found"), 5),
+    **dict.fromkeys(("schema-undetected", "flags-ignored", _SIGNALLED), 6),
 }
 
 
@@ -133,6 +137,19 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
         if not entry.is_past and _RANKS.get(entry.message.id, 2) < 5:
             return LoggedError(current[-1 - entry.position[0]], entry.message.id, is_fatal=False)
     return None
+
+
+def find_repeated_stop(lines: Sequence[str]) -> LoggedError | None:
+    """For a member that is down: the last line about a signal, if one has also ended the run just before."""
+    stops: list[str] = []
+    for line, messages in _search_backwards("\n".join(lines)):
+        if not stops and _STARTING.search(line):
+            return None
+        stops += [line for message in messages if message.id == _SIGNALLED]
+    times = [time for line in stops[:2] if (time := _parse_time(line))]
+    if len(times) < 2 or times[0] - times[1] > _REPEATED_WITHIN:
+        return None
+    return LoggedError(stops[0], _SIGNALLED, is_fatal=False)
 
 
 def _search_backwards(text: str) -> Iterator[tuple[str, list[Message]]]:

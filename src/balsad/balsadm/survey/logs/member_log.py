@@ -16,7 +16,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.interface import MemberState
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import printable
-from balsad.balsadm.survey.logs.log_ranking import find_last_error
+from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_repeated_stop
 from balsad.balsadm.texts import Note, Texts
 
 _LOG_LINES: Final = 300
@@ -70,8 +70,11 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         state = supervisor.state()
         diagnosis = replace(diagnosis, state=_safe(state.description), running=state.running)
         diagnosis = replace(diagnosis, log_command=supervisor.log_command())
-        diagnosis = with_log(diagnosis, supervisor.log(_LOG_LINES))
-        return diagnosis if diagnosis.running or diagnosis.log_line else _with_last_exit(diagnosis, state)
+        diagnosis = with_log(diagnosis, lines := supervisor.log(_LOG_LINES))
+        if diagnosis.running or diagnosis.log_line:
+            return diagnosis
+        diagnosis = _with_last_exit(diagnosis, state)
+        return diagnosis if diagnosis.message_id else _with_error(diagnosis, find_repeated_stop(lines))
     except Problem as problem:
         return replace(diagnosis, error=_safe(texts.reason(problem.id, problem.facts)))
 
@@ -84,7 +87,10 @@ def _with_last_exit(diagnosis: MemberDiagnosis, state: MemberState) -> MemberDia
 
 
 def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosis:
-    error = find_last_error(lines, is_running=diagnosis.running)
+    return _with_error(diagnosis, find_last_error(lines, is_running=diagnosis.running))
+
+
+def _with_error(diagnosis: MemberDiagnosis, error: LoggedError | None) -> MemberDiagnosis:
     if error is None:
         return diagnosis
     return replace(

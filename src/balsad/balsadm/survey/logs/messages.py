@@ -140,11 +140,19 @@ PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "advertise-needed": ("--advertise-client-urls is required when --listen-client-urls is set explicitly",),
     "election-too-short": ("should be at least as 5 times as",),
     "file-locked": (
-        "another etcd process is using",
         "cannot lock the database file",
         "file already locked",
-        "db file is flocked by another process",
     ),
+    "database-not-opened": ("db file is flocked by another process", "another etcd process is using"),
+    "tls-without-key-pair": (
+        "must be provided for client url * with HTTPS scheme",
+        "KeyFile and CertFile are not presented",
+        "KeyFile and CertFile must both be present",
+        "ClientKeyFile and ClientCertFile must both be present",
+    ),
+    "schema-undetected": ("missing confstate", "missing term information", "cannot detect storage schema version"),
+    "flags-ignored": ("other configuration command line flags and environment variables will be ignored",),
+    "stopped-by-signal": ("received signal; shutting down", "received terminated signal, shutting down"),
     "log-broken": (
         "crc mismatch",
         "max entry size limit exceeded",

@@ -155,7 +155,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-password": "No password was given for {user}, and there is no terminal to ask for it. Use --user NAME:PASSWORD, ETCDCTL_PASSWORD, or `password-file` in the cluster file.",
     "problem.refused": "etcd at {endpoints} rejected the request: {reason}",
     "problem.not-agreed": "Confirmation required: run in a terminal or pass --yes. Nothing was changed.",
-    "problem.other-name": "Cancelled, because the name you typed is not {name}. Nothing was changed.",
+    "problem.other-name": "Cancelled, because you did not type {name}. Nothing was changed.",
     "problem.time": "`{text}` is not a valid duration. Examples: 90s, 10m, 1d2h, 2w, '10 minutes'.",
     "problem.no-state-dir": "Cannot create or use the state directory {path}: {reason}. Set BALSAD_STATE_DIR to another directory.",
     "problem.no-such-member": "The cluster has no member `{name}`. Its members are: {known}",

@@ -41,4 +41,5 @@ TEXTS: Final[dict[str, str]] = {
     "flag.doctor.skip-hosts": "Do not inspect the members' hosts, which needs ssh",
     "source.hosts": "host",
     "finding.repair-blocked": "A repair or restart of {about} would be refused: {reason}",
+    "finding.flags-ignored": "{about} reads only its config file, so it ignores {flags}. If they should apply, set them in {path}.",
 }

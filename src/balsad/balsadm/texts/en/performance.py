@@ -74,7 +74,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.top-no-sample": "The guard has no sample of {time}. Its first sample is of {first}, and its last of {last}.",
     "problem.top-no-log": "No log was found on {host} in a file, a container or the journal.",
     "problem.top-no-process": "The member's process was not found on {host}.",
-    "problem.top-host-skipped": "ssh is used only for a cluster in the cluster file, and without --skip-hosts.",
+    "problem.top-host-skipped": "ssh was not used. `balsadm top` uses it, unless it is told to skip the hosts.",
     "problem.top-host-slow": "The host did not respond within {seconds} s.",
     "problem.samples-damaged": "The samples in {path} are damaged: {reason}. Move the file aside and restart the guard.",
     "problem.no-sqlite": "This Python has no sqlite3 module, which stored samples need. Use another Python, or the release archive.",

@@ -31,6 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.systemd": "systemctl failed: {reason}",
     "problem.no-schedule": "{unit} is not installed.",
     "problem.service-ends": "{unit} exited before it stored a backup: {reason}",
+    "finding.job-not-executable": "systemd could not execute {path}. SELinux forbids that in a home directory, and so does a `noexec` mount. Install balsadm for the whole system, and repeat this command with /opt/balsadm/bin/balsadm. In a checkout:",
     "problem.follow-by-cron": "`backup follow` runs continuously and cannot be started by cron. Use --print systemd or --print kubernetes.",
     "flag.secret": "With --print kubernetes: refer to this existing Secret, so that the output can be committed",
     "schedule.left-out": "Warning: these settings cannot work in this pod and were left out: {names}",

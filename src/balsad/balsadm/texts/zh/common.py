@@ -155,7 +155,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.no-password": "缺少 {user} 的密码，且没有终端可供输入：--user NAME:PASSWORD、ETCDCTL_PASSWORD，或集群配置文件中的 `password-file`。",
     "problem.refused": "{endpoints} 的 etcd 拒绝了请求：{reason}",
     "problem.not-agreed": "需要确认：请在终端中运行，或加上 --yes。未做任何更改。",
-    "problem.other-name": "输入的名称不是 {name}，操作已取消。未做任何更改。",
+    "problem.other-name": "输入的不是 {name}，已取消。未做任何更改。",
     "problem.time": "`{text}` 不是有效的时长。示例：90s、10m、1d2h、2w、'10 分钟'。",
     "problem.no-state-dir": "无法创建或使用 {path}：{reason}。请用 BALSAD_STATE_DIR 指定其他目录。",
     "problem.no-such-member": "没有成员 `{name}`；现有：{known}",

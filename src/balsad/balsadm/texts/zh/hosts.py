@@ -41,4 +41,5 @@ TEXTS: Final[dict[str, str]] = {
     "flag.doctor.skip-hosts": "不检查各成员所在的主机（该检查需要 ssh）",
     "source.hosts": "主机",
     "finding.repair-blocked": "对 {about} 的修复或重启将被拒绝：{reason}",
+    "finding.flags-ignored": "{about} 只读取其配置文件，因此会忽略 {flags}。如需生效，请在 {path} 中设置。",
 }

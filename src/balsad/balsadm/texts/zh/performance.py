@@ -74,7 +74,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.top-no-sample": "guard 没有 {time} 的采样。最早的采样在 {first}，最新的在 {last}。",
     "problem.top-no-log": "在 {host} 的文件、容器和 journal 中都没有找到日志。",
     "problem.top-no-process": "在 {host} 上没有找到该成员的进程。",
-    "problem.top-host-skipped": "仅当集群在集群文件中且未指定 --skip-hosts 时才使用 ssh。",
+    "problem.top-host-skipped": "未使用 ssh。除非要求跳过主机，`balsadm top` 会使用它。",
     "problem.top-host-slow": "主机在 {seconds} 秒内没有响应。",
     "problem.samples-damaged": "{path} 中的采样已损坏：{reason}。请移走该文件并重启 guard。",
     "problem.no-sqlite": "此 Python 没有 sqlite3 模块，无法保存和读取采样。请使用其他 Python 或发行压缩包。",

@@ -31,6 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.systemd": "systemctl 执行失败：{reason}",
     "problem.no-schedule": "{unit} 未安装。",
     "problem.service-ends": "{unit} 在存储备份之前就退出了：{reason}",
+    "finding.job-not-executable": "systemd 无法执行 {path}。SELinux 禁止执行主目录中的程序，`noexec` 挂载也是如此。请为整个系统安装 balsadm，然后用 /opt/balsadm/bin/balsadm 重新运行本命令。在源码目录中执行：",
     "problem.follow-by-cron": "`backup follow` 需要持续运行，不能由 cron 启动。请使用 --print systemd 或 --print kubernetes。",
     "flag.secret": "与 --print kubernetes 一起使用：引用这个已有的 Secret，使输出可以提交到版本库",
     "schedule.left-out": "警告：以下设置在此 Pod 中无法生效，已被省略：{names}",
