@@ -9,6 +9,7 @@ from balsad.balsadm.commands.flags import (
     lists,
     number,
     point,
+    restore_point_flags,
     switch,
     text,
     texts,
@@ -113,7 +114,7 @@ def commands() -> list[Command]:
             unlisted(text("backup")),
             number("depth", 2),
             number("limit", 20),
-            *backup_flags(),
+            *restore_point_flags(),
             changes=False,
             result={
                 **POINT,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from balsad.balsadm.commands.declaration import Subcommand
 from balsad.balsadm.commands.flags import (
-    backup_flags,
     change_flags,
     number,
     point,
@@ -60,7 +59,7 @@ def commands() -> list[Command]:
             "keys.history:history",
             point("at"),
             number("limit", 20),
-            *backup_flags(),
+            *restore_point_flags(),
             changes=False,
             result={
                 **POINT,

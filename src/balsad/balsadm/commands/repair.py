@@ -29,7 +29,7 @@ def commands() -> list[Command]:
         Subcommand(
             "recover",
             "repair.recover_dispatch:run",
-            *lists("gone", "address"),
+            *lists("gone", "address", "members", "only"),
             text("from"),
             *restore_point_flags(),
             *repeated("ca-key"),

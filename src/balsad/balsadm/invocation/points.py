@@ -23,7 +23,8 @@ _NOT_REPEATED: Final = ("timeline", "yes", "password")
 def make_sources(context: Context) -> Sources:
     """Raises Problem if a command would read the running cluster although it selects a timeline."""
     points = [context.flag(name) for name in _POINT_FLAGS if name in context.flags.flags]
-    if context.flag("timeline") and points and not any(points) and context.name != "restore":
+    reads_backups = context.name.startswith(("restore", "recover")) or bool(context.flag("backup"))
+    if context.flag("timeline") and points and not any(points) and not reads_backups:
         raise Problem("timeline-without-point", code=USAGE)
     root = context.flag("etcd-prefix") if "etcd-prefix" in context.flags.flags else ROOT
     return Sources(context.session, context.backups, context.output, partial(_command_for, context), root.rstrip("/"))

@@ -44,10 +44,11 @@ class Attendance:
         self._cleanups.close()
 
     def note(self, text_id: str, /, **facts: object) -> None:
-        """Each sentence is printed once."""
-        if self.output is not None and (text := self.output.text(text_id, **facts)) not in self._noted:
+        """Each sentence is printed once, and not in the middle of a prompt."""
+        if (output := self.output) is not None and (text := output.text(text_id, **facts)) not in self._noted:
             self._noted.add(text)
-            self.output.log(text)
+            with self._terminal:
+                output.log(text)
 
     @property
     def may_prompt(self) -> bool:

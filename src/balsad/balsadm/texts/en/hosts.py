@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "access.sudo-again": "Sorry, try again. [sudo] password for {user} on {host}:",
     "access.sudo-password": "[sudo] password for {user} on {host}:",
     "access.tunnel": "The members' ports are closed to this machine, so they are reached through ssh.",
-    "access.as-user": "root cannot log in to the hosts, so ssh runs as {user}.",
+    "access.as-user": "ssh runs as {user}, because root's own login has failed.",
     "problem.unit-not-reloaded": "The files of {service} on {host} have changed since systemd loaded them, so the next settings of {member} are unknown. Nothing was changed. First run: {command}",
     "problem.unit-cannot-start": "systemd on {host} would not restart {member}, because of these directives of {service}: {directives}. Nothing was changed. Restore what they require, or correct the unit and run `systemctl daemon-reload`.",
     "problem.unit-transient": "{service} on {host} is a transient unit, which systemd deletes when {member} stops. Nothing was changed. Run the member from a unit file, or set `stop` and `start` for it under [clusters.NAME.hosts] in the cluster file.",

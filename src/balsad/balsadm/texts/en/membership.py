@@ -93,7 +93,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.other-architecture": "{host} has another CPU architecture ({found}) than {model}, so the server program cannot be copied. Nothing was changed. Install the same version at the same path there first.",
     "problem.not-a-release": "{path} is not an etcd release or a balsad archive. Pass the .tar.gz file, its unpacked directory, or the etcd executable.",
     "problem.settings-overridden": "Other files on {host} override these settings of {service}: {names}. Find them with `systemctl cat {service}` and remove them.",
-    "problem.learner-timeout": "{member} on {host} did not start and catch up within {seconds} s. Check its log and the firewall, or raise --timeout for a large database.",
+    "problem.learner-timeout": "{member} on {host} did not start and catch up within {seconds} s. Check its log and the firewall, or raise --timeout of `balsadm member add` for a large database.",
     "problem.learner-gone": "The learner {member} was removed before it could be promoted.",
     "problem.address-in-use": "Another program on {host} listens on {address}, so etcd could not start. Nothing was changed. Find it with `ss -ltnp`.",
     "problem.peer-port-is-client-port": "The peer URL {url} has the port on which the member on {host} serves clients. Nothing was changed. Use the peer port, usually 2380.",
@@ -118,5 +118,5 @@ TEXTS: Final[dict[str, str]] = {
     "kubeadm.step-manifest": "On {new}, start it: kubeadm init phase etcd local --config kubeadmcfg.yaml",
     "kubeadm.step-promote": "When it has caught up, run `{etcdctl} member promote ID`, and add it to --etcd-servers of each kube-apiserver",
     "finding.dependents-stay-stopped": "On {host}, {units} will stop together with {about} and stay stopped. If they are still needed, remove their dependency on its unit first.",
-    "problem.name-outdated": "{source} would start {member} under the name {old}, and balsadm cannot edit it. Nothing was changed. Change the name there, or use {old} in --members.",
+    "problem.name-outdated": "{source} would start {member} under the name {old}, and balsadm cannot edit it. Nothing was changed. Change the name there, or keep the name {old}.",
 }

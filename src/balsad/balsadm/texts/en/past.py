@@ -58,7 +58,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.leased-keys": "Keys skipped because their lease has expired: {count}.",
     "finding.changed-meanwhile": "{about} changed during the operation and was skipped. Run the command again to include it.",
     "problem.max-txn-ops": "Invalid --max-txn-ops {count}: it must be at least 1.",
-    "problem.compacted": "Revision {revision} is compacted; the oldest available is {first}. Older revisions may be in a backup: --at backup:latest",
+    "problem.compacted": "Revision {revision} is compacted; the oldest available is {first}. Older revisions may be in a backup: give `backup:latest` in place of the revision.",
     "example.get": "balsadm get /app/config --at 2h",
     "example.ls": "balsadm ls /app/ --at backup:latest",
     "example.diff": "balsadm diff /app/ --from 2h",

@@ -33,7 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "column.top-failed": "failed/s",
     "column.top-time": "time/s",
     "top.symptom.full": "The database of {about} is at {percent} % of its quota, at which writes are refused. `balsadm du` shows what fills it.",
-    "top.symptom.few-syncs": "The disk of {about} may be slow: it synced in {ms} ms, but too rarely for a verdict. Pass --window 1m.",
+    "top.symptom.few-syncs": "The disk of {about} may be slow: it synced in {ms} ms, but too rarely for a verdict. Run `balsadm top --window 1m`.",
     "top.symptom.election": "The leader changed in this period, and requests wait during an election.",
     "top.symptom.slow-read": "No cause was found, but a small read from {about} took {ms} ms. Check the members' CPU and memory, and the network from this machine.",
     "top.no-data": "No member could be measured in this period.",

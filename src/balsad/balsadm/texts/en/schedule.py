@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "schedule.lacks-ssh": "Warning: the container image has no ssh and no shell, so these actions cannot run in the pod: {names}. Install the guard on a host for them.",
     "schedule.cron-secrets": "The cron job will not have {names} until you create {path} (mode 0600) with a line NAME='value' for each. Secrets are kept out of the cron line.",
     "problem.schedule-unknown-cluster": "{endpoints} is not in the cluster file, and a timer or service needs a named cluster. Run first: balsadm cluster add NAME",
-    "problem.schedule-kind": "Unknown --print format `{kind}`. Use one of: {known}",
+    "problem.schedule-kind": "Unknown format `{kind}`. Use one of: {known}",
     "problem.schedule-every": "The interval {every} does not divide an hour or a day. Use, for example, 10m, 15m, 30m, 1h, 2h, 6h, 12h or 1d.",
     "problem.schedule-first-failed": "{unit} was started, but its first backup failed: {reason}. Fix the cause, then run this command again.",
     "problem.schedule-no-target": "{name} has no backup target, so the backups would stay on whichever node runs the pod. Set `target` in [clusters.{name}.backup], for example to s3://BUCKET/{name}",

@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "access.sudo-again": "密码错误，请重试。[sudo] {user} 在 {host} 上的密码：",
     "access.sudo-password": "[sudo] {user} 在 {host} 上的密码：",
     "access.tunnel": "本机无法直接连接成员的端口，因此通过 ssh 连接。",
-    "access.as-user": "root 无法登录这些主机，因此以 {user} 的身份运行 ssh。",
+    "access.as-user": "root 登录失败，因此以 {user} 的身份运行 ssh。",
     "problem.unit-not-reloaded": "{host} 上 {service} 的文件在 systemd 加载后被修改过，无法确定 {member} 下次启动时的配置。未做任何更改。请先运行：{command}",
     "problem.unit-cannot-start": "{host} 上的 systemd 将无法重启 {member}，原因是 {service} 的以下指令：{directives}。未做任何更改。请恢复它们所需的内容，或修正单元后运行 `systemctl daemon-reload`。",
     "problem.unit-transient": "{host} 上的 {service} 是临时单元，{member} 停止后 systemd 会将其删除。未做任何更改。请改用单元文件运行该成员，或在集群文件的 [clusters.NAME.hosts] 下为它设置 `stop` 和 `start`。",

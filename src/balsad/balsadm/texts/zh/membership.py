@@ -93,7 +93,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.other-architecture": "{host} 的 CPU 架构（{found}）与 {model} 不同，无法复制服务端程序。未做任何更改。请先在该主机的相同路径安装相同版本。",
     "problem.not-a-release": "{path} 不是 etcd 发行包或 balsad 归档。请指定 .tar.gz 文件、解压后的目录或 etcd 可执行文件。",
     "problem.settings-overridden": "{host} 上的其他文件覆盖了 {service} 的以下配置：{names}。请用 `systemctl cat {service}` 找到并删除它们。",
-    "problem.learner-timeout": "{host} 上的 {member} 未能在 {seconds} 秒内启动并追上进度。请检查其日志和防火墙；如果数据库很大，请调高 --timeout。",
+    "problem.learner-timeout": "{host} 上的 {member} 未能在 {seconds} 秒内启动并追上进度。请检查其日志和防火墙；如果数据库很大，请调高 `balsadm member add` 的 --timeout。",
     "problem.learner-gone": "learner {member} 在提升之前已被移除。",
     "problem.address-in-use": "{host} 上已有其他程序监听 {address}，etcd 将无法启动。未做任何更改。可用 `ss -ltnp` 查找该程序。",
     "problem.peer-port-is-client-port": "peer URL {url} 使用了 {host} 上该成员的客户端端口。未做任何更改。请使用 peer 端口（通常为 2380）。",
@@ -118,5 +118,5 @@ TEXTS: Final[dict[str, str]] = {
     "kubeadm.step-manifest": "在 {new} 上启动：kubeadm init phase etcd local --config kubeadmcfg.yaml",
     "kubeadm.step-promote": "追上进度后运行 `{etcdctl} member promote ID`，并把它加入每个 kube-apiserver 的 --etcd-servers",
     "finding.dependents-stay-stopped": "{host} 上的 {units} 会随 {about} 一起停止并保持停止状态。如果仍需要它们，请先解除它们对该单元的依赖。",
-    "problem.name-outdated": "{source} 会以名称 {old} 启动 {member}，而 balsadm 无法修改它。未做任何更改。请在该处修改名称，或在 --members 中使用 {old}。",
+    "problem.name-outdated": "{source} 会以名称 {old} 启动 {member}，而 balsadm 无法修改它。未做任何更改。请在该处修改名称，或继续使用名称 {old}。",
 }

@@ -58,7 +58,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.leased-keys": "因租约已过期而跳过的键：{count} 个。",
     "finding.changed-meanwhile": "{about} 在操作期间被修改，已跳过。重新运行命令即可处理它。",
     "problem.max-txn-ops": "--max-txn-ops {count} 无效，至少为 1。",
-    "problem.compacted": "修订版本 {revision} 已被压缩，最早可读的是 {first}。更早的版本可能在备份中：--at backup:latest",
+    "problem.compacted": "修订版本 {revision} 已被压缩，最早可读的是 {first}。更早的版本可能在备份中：请用 `backup:latest` 代替该修订版本。",
     "example.get": "balsadm get /app/config --at 2h",
     "example.ls": "balsadm ls /app/ --at backup:latest",
     "example.diff": "balsadm diff /app/ --from 2h",

@@ -33,7 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "column.top-failed": "失败/秒",
     "column.top-time": "每秒耗时",
     "top.symptom.full": "{about} 的数据库已达配额的 {percent}%，达到配额后写入会被拒绝。`balsadm du` 会显示空间被什么占用。",
-    "top.symptom.few-syncs": "{about} 的磁盘可能较慢：同步耗时 {ms} ms，但次数太少，无法判断。请加上 --window 1m。",
+    "top.symptom.few-syncs": "{about} 的磁盘可能较慢：同步耗时 {ms} ms，但次数太少，无法判断。请运行 `balsadm top --window 1m`。",
     "top.symptom.election": "这段时间内 leader 发生了变更，选举期间请求需要等待。",
     "top.symptom.slow-read": "未找到原因，但从 {about} 读取少量数据耗时 {ms} ms。请检查各成员的 CPU 和内存，以及本机到成员的网络。",
     "top.no-data": "这段时间内未能测量任何成员。",

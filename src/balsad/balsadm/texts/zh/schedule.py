@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "schedule.lacks-ssh": "警告：容器镜像中没有 ssh 和 shell，以下操作无法在 Pod 中执行：{names}。如需这些操作，请把 guard 安装在主机上。",
     "schedule.cron-secrets": "cron 任务需要 {names}。请创建 {path}（权限 0600），每个变量写一行 NAME='value'。机密信息不会写入 cron 行。",
     "problem.schedule-unknown-cluster": "{endpoints} 不在集群文件中，而定时器或服务需要已命名的集群。请先运行：balsadm cluster add NAME",
-    "problem.schedule-kind": "未知的 --print 格式 `{kind}`。可选：{known}",
+    "problem.schedule-kind": "未知的格式 `{kind}`。可选：{known}",
     "problem.schedule-every": "间隔 {every} 不能整除一小时或一天。可使用 10m、15m、30m、1h、2h、6h、12h 或 1d 等。",
     "problem.schedule-first-failed": "{unit} 已启动，但第一次备份失败：{reason}。排除原因后请重新运行此命令。",
     "problem.schedule-no-target": "{name} 没有备份目标，备份会散落在运行 Pod 的各个节点上。请在 [clusters.{name}.backup] 中设置 `target`，例如 s3://BUCKET/{name}",
