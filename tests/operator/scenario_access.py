@@ -4,11 +4,13 @@ The members are m1 to m3, and m4 is a bastion. Each scenario leaves the access a
 """
 
 import json
+import math
 import re
 import sys
 from contextlib import contextmanager
 from pathlib import Path
 
+from balsad.balsadm.output.columns import width
 from tests.kit.hosts.sshd_hosts import PASSWORD, allow_sudo, in_terminal, install_sshd, restart_sshd, without_terminal
 from tests.kit.installations.cluster import client_url, installed_cluster
 from tests.operator.scenario_installations import Operator
@@ -80,6 +82,16 @@ def passwords(operator):
     for host in operator.cluster.members:
         search = "journalctl -a | grep -F '$ecret'; grep -rlF '$ecret' /var/lib/balsad /var/tmp /tmp /home/ops"
         assert host.run(search, check=False) == ""
+
+
+def one_screen(operator):
+    """With the command line and the next prompt of the shell."""
+    for language in ("en", "zh"):
+        lose_data(operator, operator.cluster.members[2:])
+        code, shown, _ = in_terminal(operator.cluster.members[0], f"{RECOVER} --lang {language}", answering())
+        lines = [re.sub(r".*\x1b\[K|\x1b\[\d+m|\r", "", line) for line in shown.split("\n")]
+        assert code == 0
+        assert 1 + sum(max(1, math.ceil(width(line) / 80)) for line in lines) <= 24
 
 
 def no_access(operator):

@@ -41,8 +41,8 @@ class NextCommand(str):
         return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
 
     def with_flags(self, flags: Sequence[str]) -> NextCommand:
-        """Adds those of the words `--NAME=VALUE` that it accepts and lacks."""
-        if not flags or not self.subcommand or self.subcommand == "protect":
+        """A repair gets those of the words `--NAME=VALUE` that it accepts and lacks."""
+        if not flags or not self.subcommand.startswith(("recover", "restore")):
             return self
         accepted = {f"--{name}" for name in declared()[self.subcommand].merged_flags.flags}
         missing = accepted - {word.partition("=")[0] for word in self._words}

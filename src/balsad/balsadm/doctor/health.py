@@ -160,7 +160,7 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
     gatherer = Gatherer(Facts(now=time.time(), members=members_of(members)), cluster.client, sources.session.loop)
     gatherer.hashes()
     if diagnose(gatherer.facts, ["hash-differs"]) or cluster_health(members).has_alarm("CORRUPT"):
-        raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.title)
+        raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
 
 
 def _gather_certificates(sources: Sources, gatherer: Gatherer, files: Sequence[str] = ()) -> None:

@@ -86,7 +86,11 @@ class Context:
         """Not for services and monitoring: they must notice that a cluster's ports are closed."""
         command = self.name.partition(" ")[0]
         is_attended = command in _USE_SSH or (command == "status" and connection.cluster is None)
-        if is_attended and not self.given("skip-hosts", "print", "to-dir", "to-file"):
+        if (
+            is_attended
+            and not os.environ.get(UNATTENDED)
+            and not self.given("skip-hosts", "print", "to-dir", "to-file")
+        ):
             from balsad.balsadm.cluster import routes
             from balsad.balsadm.hosts.transport.tunnels import SshTunnels
 
@@ -98,7 +102,9 @@ class Context:
             if detected.refusal is not None:
                 raise detected.refusal
             if not self._has_announced:
-                self.output.note("detected.member", member=detected.member, source=detected.source)
+                # The first line of `recover` is its diagnosis, which names the cluster.
+                show = self.output.status if self.name == "recover" else self.output.note
+                show("detected.member", member=detected.member, source=detected.source)
         self._has_announced = True
 
     @property

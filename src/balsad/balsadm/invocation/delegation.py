@@ -5,10 +5,17 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from pkgutil import resolve_name
+from typing import Final
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.ctl.command import Command
+
+_SAID_BY_PARENT: Final = frozenset(
+    {"member.silent", "member.others", "quorum.lost", "recover.data", "recover.data-lost", "protect.after-restore"}
+)
+"""Messages with which an operation describes the outage, or the state afterwards."""
 
 
 class DelegatedContext(Context):
@@ -24,6 +31,8 @@ class DelegatedContext(Context):
         self.session.cluster_name, self.session.runs_in_pods = parent.session.cluster_name, parent.session.runs_in_pods
         self.line = command_line("balsadm", *arguments)
         self._has_announced = True
+        self.output.omitted = _SAID_BY_PARENT
+        self.output.backup_flags = parent.output.backup_flags
         # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
         is_from_survivors = self.name == "recover quorum" and "--gone" in arguments
         self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
@@ -31,7 +40,7 @@ class DelegatedContext(Context):
     def run(self) -> None:
         """A failure is reported, and becomes `output.code`."""
         try:
-            with self.reporting(), suppress(Done):
+            with ATTENDANCE.printing_to(self.output), self.reporting(), suppress(Done):
                 resolve_name(self.command.run)(self)
         finally:
             self.session.close()

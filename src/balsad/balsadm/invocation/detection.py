@@ -35,6 +35,7 @@ from balsad.balsadm.hosts.local_clusters import (
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installers import find_local_distribution
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
 from balsad.balsadm.texts import Texts
 
@@ -162,6 +163,7 @@ def borrow_certificates(given: Connection) -> Connection:
                 host = configured_host("-", [url], given.host_settings(""))
                 if files := _files_of_member_at(url, host):
                     return replace(_with_files(given, files), borrowed_from=host.ssh)
+    ATTENDANCE.note_refusals()
     return given
 
 

@@ -24,6 +24,7 @@ from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.hosts.stored_copies import fetched
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
+from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
@@ -79,6 +80,7 @@ class Recovery:
         while not _is_final(report, situation):
             self.output.result["situation"] = situation.id.value
             self.dialog.describe(report, situation)
+            require_root(self.context)
             action = situation.action
             if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
                 if situation.question is Question.AGREE:
@@ -250,7 +252,7 @@ class Recovery:
 
     def _await_started(self, names: Sequence[str]) -> None:
         """Until they serve, one has exited, or all are up and have had the time for an election."""
-        self.output.note("recover.awaits-start", members=", ".join(names), seconds=round(TIMING.wait_s))
+        self.output.status("recover.awaits-start", members=", ".join(names), seconds=round(TIMING.wait_s))
         began = time.monotonic()
         while (elapsed_s := time.monotonic() - began) < TIMING.wait_s:
             time.sleep(4 * TIMING.poll_s)

@@ -14,9 +14,9 @@ from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
-from balsad.balsadm.output.columns import boxed, column_lines
+from balsad.balsadm.output.columns import boxed, column_lines, terminal_width, width
 from balsad.balsadm.output.pod_advice import advice_for_pods
-from balsad.balsadm.output.progress import ProgressMeter
+from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
 from balsad.balsadm.output.terminal import Color, Colored, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.commands import commands_in
@@ -47,6 +47,9 @@ class Output:
         self.findings: list[dict[str, object]] = []
         self.retry_command = ""
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
+        self.omitted: frozenset[str] = frozenset()
+        """The IDs of messages that `say` leaves out."""
+        self._has_status = False
         self.backup_flags: Sequence[str] = ()
         """Those that were given to a repair. The next commands need them too."""
         self.next_commands: list[str] = []
@@ -61,7 +64,8 @@ class Output:
 
     def say(self, text_id: str, /, **facts: object) -> None:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
-        self.line(redact_passwords(self.text(text_id, **facts)))
+        if text_id not in self.omitted:
+            self.line(redact_passwords(self.text(text_id, **facts)))
 
     def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
         """`say`, in colour on a terminal."""
@@ -75,6 +79,23 @@ class Output:
     def note(self, text_id: str, /, **facts: object) -> None:
         """Print a message on standard error, in every format."""
         self.log(self.text(text_id, **facts))
+
+    @property
+    def is_live(self) -> bool:
+        """Whether progress is updated in place."""
+        return self.format != "json" and self.console.is_error_terminal and os.environ.get("TERM") != "dumb"
+
+    def status(self, text_id: str, /, **facts: object) -> None:
+        """`note` for what the command is doing now. On a terminal, the next output replaces it."""
+        if not self.is_live:
+            self.note(text_id, **facts)
+            return
+        line, cells = printable(redact(self.text(text_id, **facts)), keep=""), terminal_width()
+        while width(line) >= cells:  # a line that has wrapped could not be erased
+            line = line[: min(len(line), cells) - 1]
+        self.make_room()
+        self.console.write_error(CLEAR_LINE + line)
+        self._has_status = True
 
     def log(self, text: str) -> None:
         """`note` for text that is already translated."""
@@ -125,14 +146,13 @@ class Output:
     @contextmanager
     def progress(self, text_id: str, total_bytes: int = 0, /, **facts: object) -> Iterator[ProgressMeter]:
         """A progress line on standard error, if that is a terminal. Pass `meter.advance` to the code that transfers."""
-        is_shown = self.format != "json" and self.console.is_error_terminal and os.environ.get("TERM") != "dumb"
         label = printable(redact(self.text(text_id, **facts)), keep="")
 
         def draw(line: str) -> None:
             if meter in self._meters[-1:]:
                 self.console.write_error(line)
 
-        meter = ProgressMeter(label, total_bytes, self.text, draw if is_shown else None)
+        meter = ProgressMeter(label, total_bytes, self.text, draw if self.is_live else None)
         self._clear_progress()
         self._meters.append(meter)
         try:
@@ -159,6 +179,9 @@ class Output:
             self.console.flush()
 
     def _clear_progress(self) -> None:
+        if self._has_status:
+            self._has_status = False
+            self.console.write_error(CLEAR_LINE)
         for meter in self._meters[-1:]:
             meter.clear()
 
@@ -220,6 +243,7 @@ class Output:
 
     def adopt(self, step: Output) -> None:
         """Take over the findings, the next commands and the exit code of a command that ran as a step of this one."""
+        step._clear_progress()
         self.findings += step.findings
         self.code, self.next_commands, self._next_details = step.code, step.next_commands, step._next_details
 
@@ -268,6 +292,7 @@ class Output:
         return self.next_commands
 
     def finish(self) -> None:
+        self._clear_progress()
         if self.format == "json":
             whole = {
                 "format": FORMAT,

@@ -19,7 +19,7 @@ from balsad.balsadm.texts import Texts
 _FIRST_S: Final = 1.0
 """A transfer that ends sooner shows nothing."""
 _REFRESH_S: Final = 0.25
-_CLEAR_LINE: Final = "\r\x1b[K"
+CLEAR_LINE: Final = "\r\x1b[K"
 
 Advance: TypeAlias = Callable[[int], object]
 """Receives the number of bytes that were processed since its last call."""
@@ -96,12 +96,12 @@ class ProgressMeter:
         if self._write is None or not self.done_bytes or (now := self._clock()) < self._next_draw:
             return
         self._next_draw, self._is_drawn = now + _REFRESH_S, True
-        self._write(_CLEAR_LINE + self._line(self.done_bytes / (now - self._started)))
+        self._write(CLEAR_LINE + self._line(self.done_bytes / (now - self._started)))
 
     def clear(self) -> None:
         if self._is_drawn and self._write is not None:
             self._is_drawn = False
-            self._write(_CLEAR_LINE)
+            self._write(CLEAR_LINE)
 
     def _line(self, bytes_per_s: float) -> str:
         fields = {

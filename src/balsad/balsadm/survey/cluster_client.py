@@ -97,7 +97,7 @@ class BlockingClient:
     def announce_wait(self, what: str, seconds: float, *, member: str = "") -> None:
         if self.output is not None:
             awaited = self.output.text(wait_text_id(what), member=member)
-            self.output.note("wait.notice", awaited=awaited, seconds=int(seconds))
+            self.output.status("wait.notice", awaited=awaited, seconds=int(seconds))
 
     def _expired(self, what: str, member: str, seconds: float, last_error: str) -> WaitExpired:
         texts = Texts("en") if self.output is None else self.output.text

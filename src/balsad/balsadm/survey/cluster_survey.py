@@ -380,7 +380,7 @@ def _announce(sources: Sources, depth: Depth, urls: Sequence[str]) -> None:
 
     if depth.uses_ssh and sources.session.connection.statefulset is None:
         if hosts := [host for host in dict.fromkeys(map(hostname_of, urls)) if ssh_to(host)]:
-            sources.output.note("survey.waiting", hosts=", ".join(hosts), seconds=round(depth.deadline_s))
+            sources.output.status("survey.waiting", hosts=", ".join(hosts), seconds=round(depth.deadline_s))
 
 
 def _with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:

@@ -57,6 +57,8 @@ class HostEvidence:
     """Why the host was not examined, why the data is not usable, or the fatal line of the log."""
     command: str = ""
     """What would let the examination go further."""
+    is_refused: bool = False
+    """Whether only the access has failed, so that nothing suggests that the host is lost."""
     is_pod: bool = False
     """Its files are not read, because that would start a helper, and Kubernetes starts it by itself."""
     is_running: bool = False

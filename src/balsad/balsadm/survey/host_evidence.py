@@ -18,7 +18,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.evidence import NotInstalled
+from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.installed_program import require_program
 from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
@@ -27,6 +27,8 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files, require_rejoins
+from balsad.balsadm.hosts.transport.interface import Refusal
+from balsad.balsadm.hosts.transport.logins import sudo_refusal
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.survey import obstacles
 from balsad.balsadm.survey.data.positions import read_positions
@@ -36,8 +38,6 @@ from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_memb
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
 
-_CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
-_HOST_IS_UP: Final = re.compile(r"(?i)permission denied|host key|connection refused|authentication|password")
 _OF_DAMAGE: Final = frozenset(
     {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
 )
@@ -141,14 +141,29 @@ class HostExaminer:
         if host.pod:
             reason = self.texts.reason(problem.id, problem.facts)
             return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, is_pod=True, reason=reason)
-        if isinstance(problem, HostUnreachable | SshMissing):
-            return _unreached(host, str(problem.facts["reason"]), is_up=isinstance(problem, SshMissing))
+        if isinstance(problem, HostUnreachable | SshMissing) or (isinstance(problem, PermissionMissing) and host.ssh):
+            return self._without_access(host, problem)
         is_remote = bool(host.ssh) or not all(is_loopback(hostname_of(url)) for url in host.peer_urls)
         if isinstance(problem, NotInstalled) and problem.id == "no-data-dir" and is_remote:
             return HostEvidence(access=HostAccess.BLANK, host=host.place)
         reason = self.texts(f"problem.{problem.id}", **problem.facts)
         commands = [command for command in commands_in(problem.id, problem.facts) if not command.subcommand]
         return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, reason=reason, command="".join(commands[:1]))
+
+    def _without_access(self, host: MemberHost, problem: Problem) -> HostEvidence:
+        reason, test = str(problem.facts.get("reason", "")).rstrip("."), command_line("ssh", host.ssh, "true")
+        refusal = problem.refusal if isinstance(problem, HostUnreachable) else Refusal(test)
+        if isinstance(problem, PermissionMissing):
+            reason, refusal = self.texts("access.no-sudo", path=problem.facts["path"]), sudo_refusal(host.ssh)
+        if refusal is None:
+            return HostEvidence(access=HostAccess.UNREACHABLE, host=host.place, reason=reason, command=test)
+        return HostEvidence(
+            access=HostAccess.CHANGED_KEY if refusal.has_changed_key else HostAccess.DENIED,
+            host=host.place,
+            reason=self.texts("access.needs-terminal", reason=reason) if refusal.needs_terminal else reason,
+            command=refusal.test,
+            is_refused=not (isinstance(problem, HostUnreachable) and problem.may_be_lost),
+        )
 
     def _with_causes(
         self, evidence: HostEvidence, member: MemberFacts, installation: Installation, diagnosis: MemberDiagnosis
@@ -278,16 +293,6 @@ def _with_deleted_files(evidence: HostEvidence, installation: Installation) -> H
 
 def _is_unreachable(installation: Installation) -> bool:
     return isinstance(installation.problem, HostUnreachable) and not installation.host.pod
-
-
-def _unreached(host: MemberHost, reason: str, *, is_up: bool) -> HostEvidence:
-    access, command = HostAccess.UNREACHABLE, command_line("ssh", host.ssh, "true")
-    if _CHANGED_KEY.search(reason):
-        access = HostAccess.CHANGED_KEY
-        command = command_line("ssh-keygen", "-R", host.ssh.rpartition("@")[2]) + f" && {command}"
-    elif is_up or _HOST_IS_UP.search(reason):
-        access = HostAccess.DENIED
-    return HostEvidence(access=access, host=host.place, reason=reason.rstrip("."), command=command)
 
 
 def closed_peer_port(member: MemberFacts, own: Visit, others: Sequence[Visit]) -> Obstacle | None:

@@ -29,6 +29,7 @@ from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, 
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.histories import covers_every_quorum, has_same_history
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.member_hosts import configured_members
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 
@@ -100,6 +101,8 @@ class _Search:
         self.visited: set[tuple[str, tuple[str, ...]]] = set()
         self.unreachable: dict[KnownMember, Problem] = {}
         self.in_use: dict[KnownMember, MemberHost] = {}
+        self.configured: list[KnownMember] = []
+        """From the settings on the endpoints' hosts, if those have no data that lists the members."""
         self.names: dict[str, str] = {}
         """By member ID: the names in the settings on the hosts."""
 
@@ -112,6 +115,11 @@ class _Search:
             return self._roster(replace(listed, members=members))
         while self._visit_next():
             pass
+        connection = self.session.connection
+        if not (self._newest().members or self.record.members or connection.detected or connection.statefulset):
+            self.configured = configured_members(self.session)
+            while self._visit_next():
+                pass
         listed = self._newest()
         members = tuple(self._with_record(listed, self._named(listed)))
         if not members and (stored := self._stored_here()):
@@ -173,6 +181,7 @@ class _Search:
             known,
             [KnownMember(name=url, peer_urls=(f"//{_address(url)}",), client_urls=(url,)) for url in endpoints],
             [KnownMember(name=name) for name in self.host_names if name not in found],
+            [] if known else [member for member in self.configured if not member.client_urls],
         ):
             new = {(lead.name, lead.peer_urls): lead for lead in leads if {lead.name, lead.id}.isdisjoint(self.gone)}
             if pending := [lead for place, lead in new.items() if place not in self.visited]:

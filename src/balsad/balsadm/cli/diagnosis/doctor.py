@@ -15,6 +15,7 @@ from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.survey.logs.member_log import say_diagnoses
 
 _STATE_COLORS: Final = {
     ClusterState.HEALTHY: Color.GOOD,
@@ -46,9 +47,8 @@ def run(context: Context) -> None:
     ]
     output.report(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
-    for diagnosis in report.facts.diagnoses:
-        if diagnosis.log_line or diagnosis.error or not diagnosis.running:
-            diagnosis.say(output)
+    shown = [own for own in report.facts.diagnoses if own.log_line or own.error or not own.running]
+    say_diagnoses(output, shown, has_way_out=any("situation" in own.facts and own.remedy for own in report.findings))
     for source in report.facts.unread:
         name = context.text(f"source.{source.source}")
         output.note("doctor.unread", source=name, about=source.about, reason=source.reason)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -15,6 +17,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
 from balsad.balsadm.cli.repair.damaged_data import salvage_member
+from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.reporting import describe_source
@@ -25,9 +28,10 @@ from balsad.balsadm.hosts.inspection import host_for_script
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, NewCluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
 from balsad.balsadm.operations.recover.rebuild import (
     RebuildPlanner,
@@ -45,7 +49,7 @@ def quorum(context: Context) -> None:
     """Make a new cluster of what is left of one without a majority. Raises Problem while there is one."""
     runner, cluster = _start(context), connect(context.session, may_be_down=True)
     refuse_serving(context.session, cluster)
-    context.output.say("quorum.lost", name=context.session.connection.title)
+    context.output.say("quorum.lost", name=context.session.connection.label)
     _from_survivors(context, runner, cluster)
 
 
@@ -53,7 +57,6 @@ def reset(context: Context) -> None:
     runner, cluster = _start(context), connect(context.session, may_be_down=True)
     if not context.flags.text("from"):
         refuse_different_keys(context, cluster)
-    context.output.say("reset.begins", name=context.session.connection.title)
     _from_survivors(context, runner, cluster)
 
 
@@ -64,7 +67,14 @@ def data(context: Context) -> None:
     refuse_serving(context.session, cluster)
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
-        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_damaged_data), _goal(context))
+        _carry_out(context, runner, planner, planner.from_damaged_data)
+
+
+def _carry_out(context: Context, runner: Runner, planner: RebuildPlanner, choose: Callable[[], ClusterPlan]) -> None:
+    began = time.time()
+    runner.carry_out(planner.cluster, planner.journal, NewCluster, partial(planner.plan, choose), _goal(context))
+    if not isinstance(context, DelegatedContext):  # `recover` says it after its last step
+        say_backups(context, began)
 
 
 def _start(context: Context) -> Runner:
@@ -86,7 +96,7 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
         if not wanted or wanted in planner.find_members().names:
-            runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, planner.from_survivor), _goal(context))
+            _carry_out(context, runner, planner, planner.from_survivor)
             return
     rebuild(context, wanted)
 
@@ -112,7 +122,7 @@ def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
         if problem.code == REFUSED:
             if not _is_empty_successor(context, in_snapshot):
                 raise
-            context.output.say("rebuild.reborn", name=context.session.connection.title, id=problem.facts["found"])
+            context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
     runner, cluster = make_runner(context), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)

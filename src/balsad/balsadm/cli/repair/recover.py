@@ -109,11 +109,12 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         context.output.say("member.new", name=old.name)
     elif old.status is None:
         context.output.say("member.silent", name=old.name, reason=old.error)
-        if host.is_certain and has_data(host) and not supervisor_of(host).pid():
+        is_surveyed = isinstance(context, DelegatedContext)  # and its data was found unusable
+        if not is_surveyed and host.is_certain and has_data(host) and not supervisor_of(host).pid():
             if (diagnosis := diagnose_member(host, context.text)).is_fatal:
                 context.output.say("member.exited")
                 diagnosis.say(context.output)
-            elif not isinstance(context, DelegatedContext):  # its survey has found the data unusable
+            else:
                 context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)
@@ -144,7 +145,7 @@ def space(context: Context) -> None:
         plan, is_full = plan_space(members), cluster_health(members).has_alarm("NOSPACE")
         if plan.left_out:
             output.say("space.left-out", members=", ".join(plan.left_out))
-        output.say("space.full" if is_full else "space.not-full", name=context.session.connection.title)
+        output.say("space.full" if is_full else "space.not-full", name=context.session.connection.label)
         if context.flags.text("keep") != _ALL:
             source, revision, copy_bytes = history()
             plan = replace(plan, source=source, backup=journal.path(BACKUP), revision=revision, copy_bytes=copy_bytes)
@@ -169,7 +170,7 @@ def _kept(context: Context) -> int:
     at = parse_past_time(context.flags.text("keep"), datetime.now(UTC))
     revision = context.session.call(revision_at(context.session.client, at, ROOT.rstrip("/")))
     if not revision:
-        raise Problem("no-clock", code=USAGE, name=context.session.connection.title)
+        raise Problem("no-clock", code=USAGE, name=context.session.connection.label)
     return revision
 
 
@@ -247,7 +248,7 @@ def _clean(context: Context, interrupted: Journal | None) -> None:
         for leftover in leftovers
     ]
     if not leftovers:
-        context.output.say("clean.nothing", name=context.session.connection.title)
+        context.output.say("clean.nothing", name=context.session.connection.label)
         return
     rows = [
         (

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -14,15 +16,23 @@ from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.repair.reporting import say_backups, say_evidence
+from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.health import Report
+from balsad.balsadm.doctor.hosts import ignored_flags
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import parse_destination
+from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.logs.member_log import say_diagnoses
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
+
+_NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)
 
 
 def run(context: Context) -> None:
@@ -53,16 +63,33 @@ def _parse_answers(context: Context) -> Answers:
 class _Terminal:
     def __init__(self, context: Context) -> None:
         self.context, self.output = context, context.output
+        self._began = time.time()
         self.is_interactive = sys.stdin.isatty() and self.output.format != "json" and not context.flags.on("yes")
 
     def describe(self, report: Report, situation: Situation) -> None:
-        if report.members:
-            say_state(self.context, report)
-        for finding in (part for cause in report.findings for part in (cause, *cause.symptoms)):
-            if finding.id != "no-leader" and finding.severity == "error":
-                facts = {name: value for name, value in finding.facts.items() if name != "situation"}
-                self.output.line("  " + redact(self.context.text.finding(finding.id, finding.about, facts)))
+        if not report.members:
+            self._say_not_found(report)
+        else:
+            self._say_diagnosis(report, situation.id)
+        findings = (part for cause in report.findings for part in (cause, *cause.symptoms))
+        errors = [finding for finding in findings if finding.id != "no-leader" and finding.severity == "error"]
+        ignored = [finding for finding in ignored_flags(report.visits) if finding.about in situation.members]
+        say_evidence(self.output, [*errors, *ignored])
         self._show_copies(report, situation.copies)
+
+    def _say_diagnosis(self, report: Report, situation_id: SituationId) -> None:
+        """Members that all respond do not make a cluster healthy."""
+        if report.facts.state not in (ClusterState.HEALTHY, ClusterState.SINGLE) or situation_id in _NO_FAULT:
+            say_state(self.context, report)
+            return
+        text_id = f"recover.serves.{situation_id}"
+        text_id = text_id if text_id in self.context.text else "recover.serves"
+        self.output.say_in(Color.WARNING, text_id, name=self.context.session.connection.label)
+
+    def _say_not_found(self, report: Report) -> None:
+        if report.failure is not None and f"survey.{report.failure.id}" in self.context.text:
+            self.output.say(f"survey.{report.failure.id}", **report.failure.facts)
+        ATTENDANCE.note_refusals()
 
     def _show_copies(self, report: Report, copies: Sequence[DataCopy]) -> None:
         if copies:
@@ -120,10 +147,13 @@ class _Terminal:
 
     def hand_over(self, report: Report, situation: Situation, *, has_failed: bool) -> None:
         """Print the complete command for each answer."""
-        for diagnosis in report.facts.diagnoses:
-            is_relevant = diagnosis.member in situation.members or (has_failed and not situation.members)
-            if is_relevant and (has_failed or (diagnosis.log_line and not situation.question)):
-                diagnosis.say(self.output)
+        diagnoses = [
+            diagnosis
+            for diagnosis in report.facts.diagnoses
+            if diagnosis.member in situation.members or (has_failed and not situation.members)
+            if has_failed or (diagnosis.log_line and not situation.question)
+        ]
+        say_diagnoses(self.output, diagnoses, has_way_out=not has_failed or bool(situation.otherwise))
         if has_failed:
             logs = [member.host.log_command for member in report.facts.members if member.name in situation.members]
             command = next(filter(None, logs), "") if situation.command == RECOVER else ""
@@ -136,7 +166,7 @@ class _Terminal:
         self.output.record_next([command for command in (situation.command, situation.otherwise) if command])
 
     def conclude(self, report: Report, *, has_changed: bool) -> None:
-        say_state(self.context, report)
+        self._say_diagnosis(report, SituationId.UNEXPLAINED if report.facts.has_errors else SituationId.HEALTHY)
         self.output.report(*report.findings)
         say_redundancy(self.context, report)
         self._show_copies(report, ())
@@ -144,3 +174,5 @@ class _Terminal:
             self.output.say("recover.nothing")
         if all(member.revision == 1 for member in report.facts.responding):
             self.output.say("recover.never-written")
+        if has_changed:
+            say_backups(self.context, self._began)

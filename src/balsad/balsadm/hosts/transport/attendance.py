@@ -21,6 +21,8 @@ class Attendance:
         """Options for ssh. While there are any, nothing prompts."""
         self.named_hosts: frozenset[str] = frozenset()
         """The hosts of the endpoints that the operator has given."""
+        self.refusals: dict[str, tuple[str, str]] = {}
+        """By host: why its last login was refused, and a command that tests it."""
         self._cleanups = ExitStack()
         self._noted: set[str] = set()
         self._terminal = threading.Lock()
@@ -35,12 +37,22 @@ class Attendance:
         finally:
             self.close()
 
+    @contextmanager
+    def printing_to(self, output: Output) -> Iterator[None]:
+        """For a step of the command that has an output of its own."""
+        outer, self.output = self.output, output
+        try:
+            yield
+        finally:
+            self.output = outer
+
     def at_end(self, cleanup: Callable[[], object]) -> None:
         self._cleanups.callback(cleanup)
 
     def close(self) -> None:
         self.output = None
         self._noted.clear()
+        self.refusals.clear()
         self._cleanups.close()
 
     def note(self, text_id: str, /, **facts: object) -> None:
@@ -49,6 +61,11 @@ class Attendance:
             self._noted.add(text)
             with self._terminal:
                 output.log(text)
+
+    def note_refusals(self) -> None:
+        """For a command that has not got as far as the members, whose findings would say it."""
+        for host, (reason, test) in list(self.refusals.items()):
+            self.note("access.refused", host=host, reason=reason, command=test)
 
     @property
     def may_prompt(self) -> bool:

@@ -50,6 +50,17 @@ class HostUnreachable(Problem):
 
     refusal: Refusal | None = None
 
+    @property
+    def may_be_lost(self) -> bool:
+        """False if a login was refused. A closed port may also be that of a firewall, or of another machine."""
+        is_closed = "connection refused" in str(self.facts["reason"]).lower()
+        return self.refusal is None or self.refusal.has_changed_key or is_closed
+
+    def as_refusal(self) -> Problem:
+        """In place of a problem that offers to declare the host lost, unless it `may_be_lost`."""
+        assert self.refusal is not None
+        return Problem("login-refused", code=REFUSED, **self.facts).suggest(self.refusal.test)
+
     def refused(self, refusal: Refusal | None) -> Self:
         self.refusal = refusal
         return self

@@ -59,13 +59,16 @@ class SshTransport(Transport):
         try:
             self._master = LOGINS.master(self.address, self._login_s)
         except LoginError as error:
-            raise HostUnreachable(self.place, self.member, error.reason).refused(refusal_of(error)) from None
+            if refusal := refusal_of(error):
+                ATTENDANCE.refusals[self.place] = error.reason.rstrip("."), refusal.test
+            raise HostUnreachable(self.place, self.member, error.reason).refused(refusal) from None
         except Interrupted as interrupted:
             if interrupted.is_late:
                 raise HostTimeout(self.place, self.member, f"no response within {self._login_s:g} s") from None
             raise self.interruption(interrupted) from None
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
+        ATTENDANCE.refusals.pop(self.place, None)
         return self._master
 
     def command(self) -> list[str]:

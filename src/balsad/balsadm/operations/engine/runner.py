@@ -71,6 +71,7 @@ from balsad.balsadm.operations.engine.steps import (
     set_timeout,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 from balsad.balsadm.survey.member_hosts import has_data
 
@@ -161,7 +162,7 @@ class Runner:
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
         self.confirm([self._describe(step) for step in operation.steps()])
         if is_slow:
-            self.output.note("operation.checks-again")
+            self.output.status("operation.checks-again")
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
             baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
@@ -215,7 +216,7 @@ class Runner:
                 if displacement is not None:
                     data_gate.require_unchanged(displacement)
                     data_gate.record()
-                self._perform(operation, cluster_lock, claim, baseline, data_gate)
+                self._perform(operation, cluster_lock, claim, baseline, data_gate, is_resumed=True)
 
     def _confirm_remaining(self, operation: Operation[Any]) -> None:
         journal = operation.journal
@@ -290,8 +291,10 @@ class Runner:
         claim: TargetClaim,
         baseline: Baseline,
         data_gate: DataGate,
+        *,
+        is_resumed: bool = False,
     ) -> None:
-        journal, output, began = operation.journal, self.output, 0.0
+        journal, output = operation.journal, self.output
         interrupted = set(journal.begun)
 
         def pass_gate(disruption: Disruption) -> list[MemberStatus]:
@@ -302,12 +305,10 @@ class Runner:
                 raise operation.fail(problem) from None
 
         def on_step(state: StepState, number: int, step: Step) -> None:
-            nonlocal began
             if state is StepState.DONE:
-                output.say("recover.done", number=number, seconds=f"{time.monotonic() - began:.1f}")
+                progress.end()
                 return
-            began = time.monotonic()
-            output.note("recover.begins", number=number, step=self._describe(step))
+            progress.begin(number, self._describe(step))
             cluster_lock.require_held()
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 pass_gate(step.disrupts)
@@ -328,7 +329,9 @@ class Runner:
             steps = operation.steps()
             started = [host for step in steps if step.id in journal.done for host in step.starts]
             on_all(started, partial(_start_if_stopped, output))
-            perform(journal, steps, on_step)
+            progress = StepProgress(output, len(steps), has_shown_plan=not is_resumed)
+            with progress.naming_failure():
+                perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
             cluster_lock.refuse_overtaken()
             self._finish(operation, baseline)
@@ -380,7 +383,7 @@ class Runner:
                 problem.suggest("balsadm recover abandon")
             else:
                 self.output.note("recover.partly")
-                if isinstance(problem, HostUnreachable):
+                if isinstance(problem, HostUnreachable) and problem.may_be_lost:
                     self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
                 if problem.id == "local-copy-damaged":

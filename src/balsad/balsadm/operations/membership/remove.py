@@ -109,6 +109,8 @@ def _find_host(
         KnownMember(name=member.name, id=f"{member.member.ID:x}", peer_urls=tuple(member.member.peerURLs)),
     )
     if isinstance(inspected.problem, HostUnreachable) and not member.is_alive:
+        if not inspected.problem.may_be_lost:
+            raise inspected.problem.as_refusal()
         raise Problem("remove-unreachable", code=REFUSED, **inspected.problem.facts)
     host = inspected.require_control(Task.REMOVE_MEMBER)
     refuse_host_of_another(host, member, others)

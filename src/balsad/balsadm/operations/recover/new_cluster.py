@@ -298,7 +298,8 @@ class NewCluster(Operation[ClusterPlan]):
         misconfigured = plan.relocation.misconfigured([work.host for work in self._hosts])
         findings += misconfigured
         text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
-        places = {"name": self.journal.cluster, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
+        name = self.runtime.session.connection.label
+        places = {"name": name, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
         return Outcome(
             result=result,
             sentences=(*sentences, Note(text_id, places)),

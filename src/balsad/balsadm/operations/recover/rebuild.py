@@ -88,7 +88,7 @@ class RebuildPlanner:
 
     def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
         """The first call prepares the source, which can take long. Later calls inspect the members and hosts again."""
-        title = self.session.connection.title
+        title = self.session.connection.label
         if self._first is None:
             plan = self.access.retry_with_files(choose_source)
             versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
@@ -189,7 +189,7 @@ class RebuildPlanner:
             roster = self._roster = take_roster(session, self.cluster, self.request.gone)
         known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:
-            raise Problem("no-members-known", code=USAGE, name=session.connection.title)
+            raise Problem("no-members-known", code=USAGE, name=session.connection.label)
         _refuse_gone_that_responds(self.request, known, roster.responses)
         if roster.unexamined:
             names = ",".join(member.name for member, _ in roster.unexamined)
@@ -201,6 +201,8 @@ class RebuildPlanner:
 
     def _host_silent(self, unreachable: Problem, names: str) -> Problem:
         """Its member may have the newest data, or run anyway and serve old data beside the new cluster."""
+        if isinstance(unreachable, HostUnreachable) and not unreachable.may_be_lost:
+            return unreachable.as_refusal()
         problem = Problem("host-silent", code=REFUSED, **unreachable.facts | {"member": names})
         retry = self.output.retry_command
         return problem.suggest(retry, f"{retry} {command_line(f'--gone={names}')}")
@@ -337,7 +339,7 @@ def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
     if session.recorded_id and (empty := _restarted_empty(session, cluster, cluster.memberships(endpoints))):
         cluster.follow([endpoint for endpoint in endpoints if endpoint not in empty])
     if (cluster.serving(cluster.client.endpoints) or _may_elect(cluster)) and cluster.has_quorum():
-        raise _has_quorum(session.connection.title)
+        raise _has_quorum(session.connection.label)
 
 
 def _peers_of(source: str, responses: Sequence[Membership]) -> list[KnownMember]:

@@ -85,6 +85,7 @@ def show_logs(
 ) -> list[str]:
     """Print the end of each survivor's log; returns the names of all that are of the chosen cluster. Raises Problem."""
     config, recorded = session.connection.cluster, session.recorded_id
+    output.say("rebuild.survivors")
     output.table(
         ("member", "cluster", "log", "written", "state"),
         [_row(output, survivor, chosen) for survivor in survivors],

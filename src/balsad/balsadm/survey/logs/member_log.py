@@ -22,6 +22,7 @@ from balsad.balsadm.texts import Note, Texts
 _LOG_LINES: Final = 300
 """The stack traces of a Go panic follow its message."""
 _SHOWN_CHARACTERS_MAX: Final = 500
+_REPAIR: Final = re.compile(r"balsadm (recover|restore|member)\b")
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
@@ -60,6 +61,18 @@ class MemberDiagnosis:
     def say(self, output: Output) -> None:
         for note in self.notes(output.text):
             output.say(note.text_id, **note.facts)
+
+
+def say_diagnoses(output: Output, diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool) -> None:
+    """Members with one cause share its explanation. Beside a situation's command, no other repair is advised."""
+    ordered = sorted(diagnoses, key=lambda diagnosis: diagnosis.message_id)
+    last = {diagnosis.message_id: diagnosis for diagnosis in ordered}
+    for diagnosis in ordered:
+        for note in diagnosis.notes(output.text):
+            is_repeated = note.text_id.startswith("explain.") and diagnosis is not last[diagnosis.message_id]
+            is_rival = has_way_out and note.text_id == "explain.do" and _REPAIR.search(str(note.facts["text"]))
+            if not (is_repeated or is_rival):
+                output.say(note.text_id, **note.facts)
 
 
 def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:

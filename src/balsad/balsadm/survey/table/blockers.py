@@ -234,7 +234,7 @@ def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
         id=SituationId.CHANGED_KEY if first.host.access is HostAccess.CHANGED_KEY else SituationId.NO_ACCESS,
         members=names,
         command=first.host.command,
-        otherwise=recover_with(*gone_flag(lost)),
+        otherwise="" if any(member.host.is_refused for member in lost) else recover_with(*gone_flag(lost)),
     )
 
 

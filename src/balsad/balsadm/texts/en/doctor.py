@@ -77,6 +77,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.no-leader.unknown": "No leader is visible from here: a majority of the {count} voting members is unreachable from this machine, and may still be serving other clients.",
     "finding.member-down": "{about} does not respond: {reason}",
     "finding.member-down.stopped": "{about} does not answer because it is stopped: {reason}.",
+    "finding.member-down.stopped.data-lost": "{about} is stopped.",
     "finding.member-down.stopped.running": "{about} has a running process, but its client URL does not accept connections: {reason}.",
     "finding.member-down.down": "{about} does not respond at its client URL: {reason}.",
     "finding.member-down.down.no-url": "{about} cannot be asked, because its client URL is unknown.",

@@ -108,7 +108,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unclear-start": "If the data of {members} is intact, start etcd there as you did before; that loses no write. Only if the data is damaged or lost:",
     "situation.changed-key": "If you have replaced the host of {members}, accept its new key, then run balsadm again:",
     "otherwise.changed-key": "If the old host is lost for good: {command}",
-    "situation.no-access": "The repair depends on what the hosts of {members} show. Run balsadm as root on one of them, or make ssh work from here:",
+    "situation.no-access": "The repair needs ssh to the hosts of {members}, as root or with sudo. ssh takes the user, the port and a jump host from ~/.ssh/config. Make this test work, and then repeat the command:",
     "otherwise.no-access": "If those hosts are lost for good: {command}",
     "situation.lagging": "If {members} does not catch up, check its disk and network:",
     "situation.not-listening": "{members} may still be starting, or listen on another address than it advertises. Check that before any repair:",

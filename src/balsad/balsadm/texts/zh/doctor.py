@@ -77,6 +77,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.no-leader.unknown": "从本机看不到 leader：{count} 个投票成员中的多数从本机无法访问，它们可能仍在为其他客户端提供服务。",
     "finding.member-down": "{about} 无响应：{reason}",
     "finding.member-down.stopped": "{about} 已停止：{reason}。",
+    "finding.member-down.stopped.data-lost": "{about} 已停止。",
     "finding.member-down.stopped.running": "{about} 的进程在运行，但其客户端 URL 不接受连接：{reason}。",
     "finding.member-down.down": "{about} 的客户端 URL 无响应：{reason}。",
     "finding.member-down.down.no-url": "无法询问 {about}，因为不知道它的客户端 URL。",

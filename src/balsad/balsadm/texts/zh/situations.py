@@ -108,7 +108,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unclear-start": "如果 {members} 的数据完好，请按原来的方式启动 etcd，这不会丢失写入。仅当数据已损坏或丢失时：",
     "situation.changed-key": "如果你更换了 {members} 的主机，请接受它的新密钥，然后再次运行 balsadm：",
     "otherwise.changed-key": "如果原来的主机已永久丢失：{command}",
-    "situation.no-access": "如何修复取决于 {members} 的主机上的情况。请在其中一台上以 root 身份运行 balsadm，或让本机能够通过 ssh 登录：",
+    "situation.no-access": "修复需要以 root 或通过 sudo 用 ssh 访问 {members} 的主机。ssh 从 ~/.ssh/config 读取用户、端口和跳板机。请先让下面的测试命令成功，然后重新运行：",
     "otherwise.no-access": "如果这些主机已永久丢失：{command}",
     "situation.lagging": "如果 {members} 一直追不上，请检查其磁盘和网络：",
     "situation.not-listening": "{members} 可能仍在启动，或其监听地址与通告地址不同。修复之前请先检查：",

@@ -1,0 +1,38 @@
+"""The progress of an operation's steps: one line that is updated on a terminal, and elsewhere one for each step."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from balsad.balsadm.output.printer import Output
+
+
+class StepProgress:
+    def __init__(self, output: Output, count: int, *, has_shown_plan: bool) -> None:
+        self._output, self._count = output, count
+        self._has_shown_plan = has_shown_plan and output.format != "json"
+        self._number, self._step, self._began = 0, "", 0.0
+
+    def begin(self, number: int, step: str) -> None:
+        self._number, self._step, self._began = number, step, time.monotonic()
+        if not self._has_shown_plan:
+            self._output.note("recover.begins", number=number, step=step)
+        elif self._output.is_live:
+            self._output.status("recover.running", number=number, count=self._count, step=step)
+
+    def end(self) -> None:
+        if self._has_shown_plan and not (self._output.is_live and self._output.console.is_terminal):
+            self._output.say("recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}")
+            self._output.console.flush()
+        self._step = ""
+
+    @contextmanager
+    def naming_failure(self) -> Iterator[None]:
+        self._output.console.flush()
+        try:
+            yield
+        finally:
+            if self._step and self._has_shown_plan:
+                self._output.note("recover.stopped-at", number=self._number, step=self._step)
