@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import shutil
 import subprocess
 import sys
@@ -81,3 +82,14 @@ def test_a_fresh_environment_gets_all_dependencies(wheel: Path, tmp_path: Path) 
     assert imported.returncode == 0, imported.stderr
     done = subprocess.run([python.with_name("balsadm"), "help"], env=clean_environment(), capture_output=True)
     assert done.returncode == 0, done.stderr
+
+
+def test_an_old_python_is_told_what_it_needs() -> None:
+    package = ROOT / "tools/balsadm_package"
+    ast.parse((package / "backend.py").read_text(), feature_version=(3, 7))
+    code = "import sys, backend; sys.version_info = (3, 9); backend.build_wheel('.')"
+
+    done = subprocess.run([sys.executable, "-B", "-c", code], cwd=package, capture_output=True, text=True)
+
+    assert done.returncode == 1 and "Python 3.11" in done.stderr
+    assert (ROOT / done.stderr.split()[-1]).is_file()

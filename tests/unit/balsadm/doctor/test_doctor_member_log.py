@@ -8,6 +8,7 @@ import pytest
 from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.survey.evidence import HostAccess, HostEvidence
 from balsad.balsadm.survey.host_evidence import is_about_other_certificate
+from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
@@ -111,3 +112,12 @@ def test_the_rejection_of_a_client_does_not_blame_the_certificates_of_members(me
 
     assert found.message_id.startswith("certificate-")
     assert is_about_other_certificate(found, frozenset({"10.0.0.31", "10.0.0.32"})) == is_other
+
+
+def test_only_stops_in_quick_succession_are_blamed_on_another_program():
+    run = [STARTING, SERVING, entry("info", "received signal; shutting down", signal="terminated")]
+    yesterday = [line.replace("12-18", "12-17") for line in run]
+
+    assert find_repeated_stop([*run, *run]).message_id == "stopped-by-signal"
+    assert find_repeated_stop([*yesterday, *run]) is None
+    assert find_repeated_stop([*run, *run, STARTING]) is None

@@ -49,7 +49,8 @@ def shell(request, tmp_path, monkeypatch):
 
 @pytest.mark.long
 def test_shellcheck_finds_nothing():
-    done = subprocess.run([require("shellcheck"), *SCRIPTS], capture_output=True, text=True)
+    installer = Path(__file__).parents[4] / "tools/balsadm_package/install"
+    done = subprocess.run([require("shellcheck"), *SCRIPTS, installer], capture_output=True, text=True)
 
     assert len(SCRIPTS) > 20
     assert done.returncode == 0, done.stdout

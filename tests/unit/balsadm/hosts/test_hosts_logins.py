@@ -1,0 +1,43 @@
+"""The choice of a login, and the password for sudo. tests/operator/scenario_access.py has real hosts."""
+
+import pytest
+
+from balsad.balsadm.hosts.transport.interface import LOGIN, HostUnreachable
+from balsad.balsadm.hosts.transport.logins import JumpError, refusal_of
+from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.ssh_config import SshDestination, accounts
+from balsad.balsadm.hosts.transport.ssh_master import LoginError
+
+HOST = SshDestination(
+    account=accounts()[-1], user="ops", hostname="host", port="2222", proxy="", name="m1", options=(), settings={}
+)
+
+
+@pytest.mark.parametrize(
+    ("error", "may_be_lost", "test"),
+    [
+        (LoginError(HOST, "ops@host: Permission denied (publickey)."), False, "ssh -oBatchMode=yes m1 true"),
+        (LoginError(HOST, "Host key verification failed.", has_prompted=True), False, "ssh m1 true"),
+        (LoginError(HOST, "Unable to negotiate with host port 2222"), False, "ssh m1 true"),
+        (JumpError(HOST, "No route to host"), False, "ssh m1 true"),
+        (LoginError(HOST, "Host key for host has changed"), True, "ssh-keygen -R '[host]:2222' && ssh m1 true"),
+        (LoginError(HOST, "No route to host"), True, None),
+    ],
+)
+def test_a_host_that_refuses_a_login_is_not_taken_for_lost(error, may_be_lost, test):
+    refusal = refusal_of(error)
+
+    assert HostUnreachable("host", "m1", error.reason).refused(refusal).may_be_lost == may_be_lost
+    assert (refusal and refusal.test) == test
+
+
+@pytest.mark.parametrize("reading", ["read -r password", ":"], ids=["sudo asks", "sudo does not ask"])
+def test_the_password_reaches_neither_the_arguments_nor_the_input_of_a_script(reading, tmp_path, monkeypatch):
+    (tmp_path / "sudo").write_text(f'#!/bin/sh\n(echo "$@"; env) > {tmp_path}/seen\n{reading}\nshift 4\nexec "$@"\n')
+    (tmp_path / "sudo").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    output = Machine("", "m1").run(LOGIN.call("run_as_root", "cat", sudo_password="s3cr3t"), send=b"a\n\nb")
+
+    assert output == "a\n\nb"
+    assert "s3cr3t" not in (tmp_path / "seen").read_text()
