@@ -60,7 +60,7 @@ def _as_ops(host, line):
     user = ["setpriv", "--reuid=ops", "--regid=ops", "--init-groups"]
     environ = ["HOME=/home/ops", "PATH=/home/ops/bin:/usr/local/bin:/usr/bin:/bin", "TERM=xterm", "LANG=C.UTF-8"]
     print(f"ops@{host.name}$ {line}", flush=True)
-    return host.command(*user, "env", *environ, "sh", "-c", f"cd; {line}")
+    return host.command(*user, "env", "--default-signal=INT", *environ, "sh", "-c", f"cd; {line}")
 
 
 def without_terminal(host, line):

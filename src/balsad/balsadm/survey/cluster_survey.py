@@ -180,7 +180,7 @@ def find_members(sources: Sources, depth: Depth) -> Membership:
     if not _reads_roster(session, depth):
         return recorded
     from balsad.balsadm.survey.cluster_client import ClusterClient
-    from balsad.balsadm.survey.member_hosts import configured_members
+    from balsad.balsadm.survey.configured import configured_members
     from balsad.balsadm.survey.roster import take_roster
 
     _announce(sources, depth, session.connection.endpoints)

@@ -1,4 +1,4 @@
-"""The commands of the recovery sheet read each kind of target on a machine that has only what the sheet says to keep."""
+"""The recovery sheet's commands read each kind of target on a machine that has only what the sheet says to keep."""
 
 import json
 import os
