@@ -3,7 +3,8 @@
 `restore latest` recovers all but the last second, and any earlier point in time can be restored. BALSAD_SOAK=1 runs it
 20 times on each release, at 500 and 2,000 writes a second, and with backups over SFTP and on S3.
 
-The size of the loss depends on the machine, so only the soak checks it. Otherwise nothing that was stored may be lost.
+Other tests can stall the archiver. Outside the full soak, it must therefore keep the loss window three times in a row,
+and the disaster follows at once.
 """
 
 from __future__ import annotations
@@ -32,16 +33,21 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.certs.certificate_kinds import authority, issue
 from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import HeldPort, Program, balsad, start
+from tests.kit.processes.variants import long, soak
 from tests.kit.programs.written import Write, check_keys, writing, written
 from tests.kit.tiers import FULL_SOAK, sized
+from tests.kit.waiting import wait_until
 
 ROUNDS = int(os.environ.get("BALSAD_ROUNDS", sized(1, full=20)))
-RATES = sized((200,), full=(500, 2000))
-RELEASES = sized(("balsad",), full=(*LINES, "balsad"))
 MOMENTS = sized(2, full=5)
 LOST_S = {"folder": 1.0, "sftp": 1.0, "s3": 5.0}
-CASES = [(release, rate, "folder") for release in RELEASES for rate in RATES]
-CASES += sized([], full=[("3.7", 500, "sftp"), ("3.7", 500, "s3")])
+CASES = [
+    *long(("3.6", 200, "folder")),
+    *soak(("balsad", 500, "folder"), ("3.7", 500, "sftp"), ("3.7", 500, "s3")),
+    *soak(
+        *((line, rate, "folder") for line in LINES for rate in (500, 2000)), ("balsad", 2000, "folder"), release=False
+    ),
+]
 PASSWORD = "root:secret"
 
 
@@ -83,6 +89,16 @@ def has_backup(place: Place) -> bool:
 def archived_revision(place: Place) -> int:
     timelines = load_catalog(Archive(open_target(*place, os.environ))).timelines
     return timelines[-1].segments_end if timelines else 0
+
+
+def keeps_window(place: Place, log: Path, window_s: float) -> float | None:
+    """Check three times that the acknowledged writes are stored `window_s` later. Returns the time of the last one."""
+    for _ in range(3):
+        writes = wait_until(partial(written, log))
+        time.sleep(window_s)
+        if archived_revision(place) < writes[-1].revision:
+            return None
+    return writes[-1].at
 
 
 def enable_users(one: Cluster) -> None:
@@ -135,7 +151,11 @@ def test_losing_all_disks_loses_at_most_the_last_second(release: str, rate: int,
                 with writing(endpoints, rate, directory / "written.log", PASSWORD) as writer:
                     running.until("a full backup", partial(has_backup, where), 120)
                     running.until("a segment", partial(archived_revision, where), 120)
-                    time.sleep(rng.uniform(2, 6))
+                    if FULL_SOAK:
+                        time.sleep(rng.uniform(2, 6))
+                    else:
+                        probe = partial(keeps_window, where, directory / "written.log", LOST_S[place])
+                        probed_at = wait_until(probe, f"writes are stored within {LOST_S[place]} s")
                     stored = archived_revision(where)
                     ended = time.time()
                     for process in (follower, writer, *(member.process for member in running.members.values())):
@@ -145,11 +165,12 @@ def test_losing_all_disks_loses_at_most_the_last_second(release: str, rate: int,
                 follower.wait()
             for member in running.members.values():
                 member.process.wait()
-            check(directory, running, written(directory / "written.log"), ended, rng, LOST_S[place], stored)
+            safe_until = ended - LOST_S[place] if FULL_SOAK else probed_at
+            check(directory, running, written(directory / "written.log"), ended, rng, safe_until, stored)
 
 
 def check(
-    folder: Path, one: Cluster, writes: list[Write], ended: float, chance: random.Random, lost_s: float, stored: int
+    folder: Path, one: Cluster, writes: list[Write], ended: float, chance: random.Random, safe_until: float, stored: int
 ) -> None:
     data = folder / "restored"
     result = balsadm("-C", "prod", "restore", "latest", "--to-dir", data)
@@ -157,11 +178,11 @@ def check(
     state = FileState(str(data))
     revision = state.revision
     state.close()
-    lost = [write for write in writes if write.revision > revision and write.at < ended - lost_s]
+    lost = [write for write in writes if write.revision > revision and write.at < safe_until]
     last = max((ended - write.at for write in writes if write.revision > revision), default=0.0)
     print(f"{len(writes)} acknowledged, revision {revision}, lost: the last {last:.2f} s")
     assert revision >= stored
-    assert not (FULL_SOAK and lost), f"{len(lost)} lost, the first {ended - lost[0].at:.2f} s before the end"
+    assert not lost, f"{len(lost)} lost, the first {ended - lost[0].at:.2f} s before the end"
     check_keys(data, writes, revision)
 
     # The original cluster's disks still exist, so compare its hash at that revision with the restored one.
