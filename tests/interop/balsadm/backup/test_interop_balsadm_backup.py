@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shlex
 import subprocess
 import sys
 from pathlib import Path
@@ -15,9 +14,10 @@ import pytest
 from balsad.testing import Member as UnderTest
 from tests.judges import judge
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.clusters.settling import wait_until_settled
+from tests.kit.hosts.recover_hosts import operated
 from tests.kit.processes.servers import HeldPort, Program, balsad, fetch, finish, start
-from tests.kit.processes.variants import long_except
-from tests.kit.waiting import wait_until
+from tests.kit.processes.variants import long_except, soak
 from tests.real import etcd_34
 
 RELEASES = ("3.4", "3.5", "3.6", "3.7", "balsad")
@@ -76,74 +76,29 @@ def test_omitted_v2_keys_are_reported(tmp_path: Path) -> None:
     assert "v2-keys" in [finding["id"] for finding in result.json["findings"]]
 
 
-SERVE = """
-import os, subprocess, sys
-log = open(sys.argv[2], "ab")
-process = subprocess.Popen(sys.argv[3:], stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
-open(sys.argv[1], "w").write(str(process.pid))
-"""
-
-
-class Trio:
-    """Three members, each of which its host starts and stops by a command, as a unit would."""
-
-    def __init__(self, server: Program, folder: Path) -> None:
-        # A port is reserved only while it is referenced.
-        self._ports = ports = [(HeldPort(), HeldPort()) for _ in range(3)]
-        self.endpoints = [f"http://127.0.0.1:{client.number}" for client, _ in ports]
-        peers = [f"http://127.0.0.1:{peer.number}" for _, peer in ports]
-        self.names = ["m1", "m2", "m3"]
-        cluster = ",".join(f"{name}={url}" for name, url in zip(self.names, peers, strict=True))
-        self.hosts: dict[str, dict[str, str]] = {}
-        for name, client, peer in zip(self.names, self.endpoints, peers, strict=True):
-            pid, data = folder / f"{name}.pid", folder / name
-            flags = [
-                *(f"--name={name}", f"--data-dir={data}", f"--listen-client-urls={client}"),
-                *(f"--advertise-client-urls={client}", f"--listen-peer-urls={peer}"),
-                *(f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={cluster}"),
-            ]
-            serve = [sys.executable, "-c", SERVE, str(pid), str(folder / f"{name}.log"), *server.command, *flags]
-            self.hosts[name] = {"data-dir": str(data), "start": shlex.join(serve), "stop": f"kill -9 $(cat {pid})"}
-
-    def run(self, name: str, what: str) -> None:
-        subprocess.run(["sh", "-c", self.hosts[name][what]], check=True)
-
-    def wait(self) -> None:
-        wait_until(
-            lambda: balsadm("--endpoints", self.endpoints[0], "-w", "json", "status").code == 0,
-            "the cluster is healthy",
-            interval_s=0.1,
-        )
-
-
 @pytest.mark.real
-@pytest.mark.parametrize("release", ["3.5", "balsad"])
+@pytest.mark.parametrize("release", ["3.5", *soak("balsad")])
 @pytest.mark.long
-def test_the_printed_scripts_restore_a_whole_cluster(release: str, tmp_path: Path) -> None:
-    trio = Trio(program(release), tmp_path)
-    try:
-        for name in trio.names:
-            trio.run(name, "start")
-        trio.wait()
-        ask("cluster", "add", "prod", "--endpoints", trio.endpoints[0])
-        with open(tmp_path / "clusters.toml", "a") as file:
-            for name, host in trio.hosts.items():
-                file.write(f"\n[clusters.prod.hosts.{name}]\n")
-                file.writelines(f"{key} = '''{value}'''\n" for key, value in host.items())
-        put(trio, "before", "1")
+def test_the_printed_scripts_restore_a_whole_cluster(
+    release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with operated(tmp_path, release, monkeypatch) as cluster:
+        names = [host.name for host in cluster.hosts]
+        cluster.note_id()
+        cluster.put("before", "1")
         revision = ask("backup", "run")["revision"]
-        put(trio, "after", "1")
+        cluster.put("after", "1")
 
         ask("restore", "latest", "--print", tmp_path / "hosts")
         for step in ("stop", "start"):
-            for name in trio.names:
+            for name in names:
                 status, output = finish("sh", str(tmp_path / "hosts" / f"{name}.sh"), step)
                 assert status == 0, output
-        trio.wait()
+        wait_until_settled([host.client_url for host in cluster.hosts], logs=cluster.logs)
 
-        state = ask("--endpoints", trio.endpoints[1], "status")
+        state = ask("--endpoints", cluster[1].client_url, "status")
         assert state["revision"] >= revision + 1_000_000_000
-        assert [member["name"] for member in sorted(state["members"], key=lambda listed: listed["name"])] == trio.names
+        assert [member["name"] for member in sorted(state["members"], key=lambda listed: listed["name"])] == names
         assert len(list((tmp_path / "m1").glob("member.*"))) == 1, "the old data is kept"
         # The endpoints now serve another cluster ID: restoring is refused until the cluster file records it.
         refused = balsadm("-w", "json", "restore", "latest", "--prefix", "", "--yes")
@@ -153,19 +108,6 @@ def test_the_printed_scripts_restore_a_whole_cluster(release: str, tmp_path: Pat
         path.write_text(path.read_text().replace(facts["noted"], facts["found"]))
         compared = ask("restore", "latest", "--prefix", "", "--yes")
         assert (compared["missing"], compared["changed"], compared["added"]) == (0, 0, 0)
-    finally:
-        for name in trio.names:
-            subprocess.run(["sh", "-c", trio.hosts[name]["stop"]], stderr=subprocess.DEVNULL, check=False)
-
-
-def put(trio: Trio, key: str, value: str) -> None:
-    from balsad.client import Client
-    from balsad.client.loops import SmallLoop
-
-    loop = SmallLoop()
-    client = Client(trio.endpoints, loop=loop)
-    loop.run(client.kv.put(key, value, timeout=30))
-    loop.run(client.close())
 
 
 def test_a_full_disk_gives_one_error_and_leaves_no_backup(tmp_path: Path) -> None:
