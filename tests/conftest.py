@@ -1,7 +1,6 @@
 """Settings for the whole suite. Because this file exists, pytest puts the repository root on `sys.path`."""
 
 import contextlib
-import gc
 import os
 import signal
 import sys
@@ -16,6 +15,7 @@ from tests.kit.processes import started
 pytest_plugins = [
     "tests.kit.plugins.compiled",
     "tests.kit.plugins.event_loops",
+    "tests.kit.plugins.frozen_heap",
     "tests.kit.plugins.leaks",
     "tests.kit.plugins.reports",
     "tests.kit.plugins.skips",
@@ -51,11 +51,6 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     # A shell ignores SIGINT in background jobs, and child processes would inherit that. Tests interrupt them.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# Collect less often than by default: a full collection visits all modules and tests, and takes half a second.
-GC_THRESHOLDS = (20_000, 10, 10)
-# Test collection creates no garbage, and the garbage collector would double its duration.
-gc.disable()
-
 STARTED_FIRST = (
     "tests/interop/balsadm/",
     "tests/interop/ctl/",
@@ -76,17 +71,6 @@ def pytest_collection(session: pytest.Session) -> None:
         # An import error or a module-level skip is reported later, when the file is collected.
         with contextlib.suppress(Exception, pytest.skip.Exception):
             _ = pytest.Module.from_parent(session, path=path).obj
-
-
-def pytest_collection_finish() -> None:
-    gc.enable()
-
-
-def pytest_runtest_teardown() -> None:
-    """Undo the garbage collector settings of a member that ran in this process."""
-    gc.unfreeze()
-    gc.set_threshold(*GC_THRESHOLDS)
-    gc.enable()
 
 
 def spread_slow_tests(items: list[pytest.Item], workers: int) -> list[pytest.Item]:

@@ -1,8 +1,8 @@
 """Fail the test that leaves a file, socket, event loop or child process unclosed.
 
 Python reports such an object with a ResourceWarning when it is freed. For an object in a reference cycle that would
-happen during some later test, so the garbage is collected at the end of each test. A full collection takes half a
-second, so it runs only if the test left a new file descriptor or a child process that was not waited for. A leak in
+happen during some later test, so the garbage is collected at the end of each test. A full collection is
+costly, so it runs only if the test left a new file descriptor or a child process that was not waited for. A leak in
 a shared fixture is reported for the last test that used the fixture.
 
 An object that is still referenced is not freed, and so is not reported. CONTRIBUTING.md lists the other limits.
@@ -105,7 +105,6 @@ class LeakDetector:
         self._reported_children = running
 
     def _collect(self):
-        gc.unfreeze()  # a member that ran in this process has frozen the heap
         gc.collect(1)
         explained = self._permanent if self._shared_fixture_ended else self._reachable
         if _open_resources() - explained:

@@ -44,6 +44,7 @@ def test_members_in_one_process_are_independent(tmp_path: Path) -> None:
     assert asyncio.run(scenario()) == [1, 0]
 
 
+@pytest.mark.usefixtures("unfrozen_heap")
 def test_the_memory_of_a_large_store_is_released(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """While a member runs, its keys are hidden from the garbage collector."""
     monkeypatch.setattr("balsad.server.mvcc.restore.FREEZE_KEYS_MIN", 1)

@@ -459,6 +459,7 @@ def test_compaction_runs_in_batches(store: Store) -> None:
     assert len(store.backend.scan(b"key", b"", None)) == rows_before - job.deleted == 300 - 200 + 1
 
 
+@pytest.mark.usefixtures("unfrozen_heap")
 def test_gc_does_not_traverse_a_large_restored_store() -> None:
     """Nor do puts bring the table of its keys back into its sight; a small store is left to it."""
     backend = MemoryBackend()
