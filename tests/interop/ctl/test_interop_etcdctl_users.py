@@ -56,7 +56,9 @@ def test_authentication_output_matches_the_real_etcdctl(tmp_path: Path) -> None:
                 command = (*line.split(), f"--user={user}")
                 outputs[command] = [said(tool, member, *command) for tool in (OURS, (judge("3.5", "etcdctl"),))]
         command = ("snapshot", "save", str(tmp_path / "copy.db"), "--user=u:pw")
-        outputs[command] = [said(tool, member, *command) for tool in (OURS, (judge("3.5", "etcdctl"),))]
+        saved = [said(tool, member, *command) for tool in (OURS, (judge("3.5", "etcdctl"),))]
+        # The real etcdctl logs from two goroutines here, in either order.
+        outputs[command] = [(status, out, sorted(errors.splitlines())) for status, out, errors in saved]
 
     assert {arguments: ours for arguments, (ours, _real) in outputs.items()} == {
         arguments: real for arguments, (_ours, real) in outputs.items()
