@@ -16,12 +16,12 @@ help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
 	@echo 'make test       Run the tests, ruff, mypy and import-linter (BALSAD_LONG=1 adds the long tests)'
 	@echo 'make demo       Run a disposable three-member cluster to try balsadm on'
-	@echo 'make quick      Run only the unit tests that start no members'
+	@echo 'make quick      Run only the unit tests that start no server process'
 	@echo 'make lint       Run only ruff, mypy and import-linter'
 	@echo 'make etcds      Build the etcd releases that the tests compare with (needs Go)'
 	@echo 'make bench      Benchmark balsad against etcd'
 	@echo 'make compiled   Compile the hot modules with mypyc into build/compiled'
-	@echo 'make soak       Run the soak tests, which take hours (ARGS=--list lists the parts, ARGS=nemesis runs one)'
+	@echo 'make soak       Run the soak tests, which take hours (ARGS=release: each scenario once; ARGS=--list lists the parts)'
 	@echo 'make dist       Build the release files in dist/ (ARGS=archive builds one kind)'
 	@echo 'make dist-test  Test the release files in containers'
 	@echo 'make proto      Regenerate the protobuf modules from the .proto files'
@@ -57,7 +57,7 @@ demo: $(VENV)/.installed
 test: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
 
-quick: WORKERS = 6
+quick: WORKERS = 3
 quick: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not real and not slow' tests/unit tests/scenarios $(ARGS)
 

@@ -1,7 +1,10 @@
 """The long tests, run part by part: `make soak`, or `make soak ARGS='nemesis fuzz'` for some of them.
 
+    make soak ARGS=release                      the parts `release-*`: each scenario that CI leaves out, once
     make soak ARGS=--list                       list the parts, with descriptions and estimated durations
     make soak ARGS='simulation -- -k 1234'      pass the arguments after `--` to pytest
+
+The other parts form the full soak: all variants, many seeds, and the runs whose subject is duration or size.
 
 A failed part does not prevent the next from running. The output ends with the failures, each with a command that reruns
 it. Property tests draw new examples from the seed in that command; other tests print their seeds above.
@@ -17,11 +20,13 @@ import shlex
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 ROOT: Final = Path(__file__).resolve().parent.parent
+RELEASE: Final = "release"
 INTERRUPTED: Final = 2
 """pytest's exit status after Ctrl-C."""
 FAILED: Final = re.compile(r"^(?:FAILED|ERROR) (\S+::.+?)(?: - .*)?$")
@@ -42,6 +47,8 @@ class Part:
     """Parallel workers. Use 1 if the tests check members' timing or one test uses all cores."""
     rounds: int = 1
     """How many times it is run, each time with another seed."""
+    tier: str = "1"
+    """The value of BALSAD_SOAK. See tests/kit/tiers.py."""
 
 
 @dataclass(frozen=True)
@@ -56,7 +63,33 @@ class Outcome:
     """For each failed test, the command that runs it again."""
 
 
+def _release_parts(*rows: tuple[str, str, int, tuple[str, ...]]) -> Iterator[Part]:
+    """Each part has the soak tests below its paths that no earlier part has, so the last one takes all that remain."""
+    taken: list[str] = []
+    for name, description, minutes, paths in rows:
+        options = ("-m", "soak and not soak(release=False)", *(f"--ignore={path}" for path in taken))
+        yield Part(f"{RELEASE}-{name}", description, minutes, paths, options, workers=3, tier=RELEASE)
+        taken += paths
+
+
 PARTS: Final = (
+    *_release_parts(
+        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 20, (
+            "tests/operator/test_operator_first_use.py",
+            "tests/operator/test_operator_disasters.py",
+            "tests/operator/test_operator_random.py",
+        )),
+        ("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 20, (
+            "tests/operator/test_operator_installations.py",
+            "tests/operator/test_operator_supervisors.py",
+        )),
+        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 25, (
+            "tests/operator/test_operator_pods.py",
+        )),
+        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 35, ("tests/operator",)),
+        ("balsadm", "repairs, backups and guards with real processes", 30, ("tests/interop/balsadm",)),
+        ("other", "the server, the clients, the packages and the simulator", 20, ("tests",)),
+    ),
     Part("storage", "power loss in the database, the WAL and a whole member; files verified by bbolt's checker", 15, (
         "tests/property/test_property_bolt_power_cut.py",
         "tests/property/test_property_wal_power_cut.py",
@@ -265,7 +298,7 @@ def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
     with subprocess.Popen(
         [*command, *options],
         cwd=ROOT,
-        env={**os.environ, "BALSAD_SOAK": "1"},
+        env={**os.environ, "BALSAD_SOAK": part.tier},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
     ) as process:
@@ -277,7 +310,7 @@ def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
             sys.stdout.buffer.flush()
             *complete_lines, line = (line + chunk).split(b"\n")
             failed += [match[1] for text in complete_lines if (match := FAILED.match(text.decode(errors="replace")))]
-    rerun = f"BALSAD_SOAK=1 {shlex.quote(sys.executable)} -m pytest {' '.join(common_options)}"
+    rerun = f"BALSAD_SOAK={part.tier} {shlex.quote(sys.executable)} -m pytest {' '.join(common_options)}"
     return process.returncode, [f"{rerun} {shlex.quote(name)}" for name in failed]
 
 
@@ -295,17 +328,17 @@ def main(arguments: list[str]) -> int:
     parser = argparse.ArgumentParser(
         prog="make soak ARGS=", usage="make soak ARGS='[--list] [PART ...] [-- PYTEST ...]'"
     )
-    names = [part.name for part in PARTS]
+    names = [RELEASE, *(part.name for part in PARTS)]
     parser.add_argument("--list", action="store_true", help="list the parts and their estimated durations")
     parser.add_argument("part", nargs="*", help=", ".join(names))
     parsed = parser.parse_args(arguments[:separator])
     unknown = [name for name in parsed.part if name not in names]
     if unknown:
         parser.error(f"unknown part {unknown[0]}; choose from {', '.join(names)}")
-    parts = [part for part in PARTS if not parsed.part or part.name in parsed.part]
+    parts = [part for part in PARTS if not parsed.part or {part.name, part.tier} & set(parsed.part)]
     if parsed.list:
         for part in parts:
-            print(f"{part.name:11} {part.minutes:4} min  {part.description}")
+            print(f"{part.name:21} {part.minutes:4} min  {part.description}")
         return 0
     outcomes: list[Outcome] = []
     for number, part in enumerate(parts, 1):
@@ -316,7 +349,7 @@ def main(arguments: list[str]) -> int:
     for outcome in outcomes:
         # Exit status 5: the pytest arguments selected no tests.
         result = {0: "passed", INTERRUPTED: "interrupted", 5: "nothing to run"}.get(outcome.status, "FAILED")
-        print(f"{outcome.part.name:11} {result} in {outcome.seconds / 60:.1f} min")
+        print(f"{outcome.part.name:21} {result} in {outcome.seconds / 60:.1f} min")
         for command in outcome.failed:
             print(f"    {command}")
     return int(any(outcome.status not in (0, 5) for outcome in outcomes))

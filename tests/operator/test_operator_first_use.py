@@ -17,15 +17,21 @@ def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name,
 
 @pytest.mark.parametrize(
     "disasters",
+    ["healthy+power_cut+lost_host", "full_database+lost_majority+no_data+new_addresses", "forced_new_cluster"],
+)
+def test_recover_alone_repairs_the_common_disasters(disasters, tmp_path):
+    run_in_sandbox(SCENARIOS, "guide", disasters, tmp_path)
+
+
+@pytest.mark.parametrize(
+    "disasters",
     [
-        "healthy+power_cut+lost_host",
         pytest.param("truncated_logs+restarted_empty+other_data_dir+cloned_data", marks=pytest.mark.soak),
         pytest.param("copied_settings+mistyped_peer_port+second_failure", marks=pytest.mark.soak),
-        pytest.param("all_on_empty_directories+forced_new_cluster", marks=pytest.mark.soak),
         pytest.param("lost_settings+broken_program+wrong_peer_urls", marks=pytest.mark.soak),
         pytest.param("leaked_connections+loopback_clients", marks=pytest.mark.soak),
         pytest.param("deleted_logs+all_on_empty_directories", marks=pytest.mark.soak),
-        pytest.param("rolled_back+full_database+lost_majority+no_data+new_addresses", marks=pytest.mark.soak),
+        pytest.param("rolled_back", marks=pytest.mark.soak),
     ],
 )
 def test_recover_alone_repairs_each_disaster(disasters, tmp_path):

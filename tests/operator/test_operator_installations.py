@@ -18,6 +18,12 @@ def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.long
+def test_a_member_under_a_real_kubelet_is_repaired(tmp_path):
+    run_in_sandbox("tests.operator.scenario_installations", "kubeadm", "recover member", tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.soak
 def test_membership_changes_on_a_hardened_host(tmp_path):
     run_in_sandbox("tests.operator.scenario_single_member", "hardened", "add_and_remove", tmp_path)

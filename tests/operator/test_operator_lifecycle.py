@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.hosts.tls_cluster import play
+from tests.kit.processes.variants import soak
 
 SCENARIOS = "tests.operator.scenario_lifecycle"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -25,8 +26,8 @@ def test_scenario(scenario: str, layout: str, server: str, tmp_path: Path) -> No
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("server", ["3.5", "3.7", "balsad"])
-@pytest.mark.parametrize("layout", ["guide", "kubeadm", "kubespray"])
+@pytest.mark.parametrize("server", ["3.7", *soak("3.5", "balsad", release=False)])
+@pytest.mark.parametrize("layout", ["kubespray", *soak("guide", "kubeadm", release=False)])
 @pytest.mark.parametrize(
     "scenarios",
     [
@@ -46,6 +47,6 @@ def test_restart_is_refused_until_all_members_are_healthy(tmp_path: Path) -> Non
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("server", ["3.5", "balsad"])
+@pytest.mark.parametrize("server", ["3.5", *soak("balsad", release=False)])
 def test_restart_refuses_a_broken_manual_edit(server: str, tmp_path: Path) -> None:
     play(SCENARIOS, "broken_edit_is_refused", tmp_path, server=server)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.kit.hosts.tls_cluster import play, server_command
+from tests.kit.processes.variants import soak
 
 SCENARIOS = "tests.operator.scenario_membership"
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -21,8 +22,12 @@ def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tm
     play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)
 
 
+def test_a_rebuild_and_a_restore_at_new_addresses_are_killed_at_each_step(tmp_path: Path) -> None:
+    play(SCENARIOS, "majority_lost_killed+restore_killed", tmp_path)
+
+
 @pytest.mark.soak
-@pytest.mark.parametrize("server", ["3.5", "3.7", "balsad"])
+@pytest.mark.parametrize("server", ["3.7", *soak("3.5", "balsad", release=False)])
 @pytest.mark.parametrize(
     ("scenarios", "layout"),
     [

@@ -16,7 +16,7 @@ sys.path.insert(0, str(ROOT / "tools"))
 import soak  # noqa: E402
 
 
-def test_every_soak_test_belongs_to_a_part() -> None:
+def test_every_test_of_the_full_soak_belongs_to_a_part() -> None:
     """A file that has a variant for the full soak must be in some part."""
     # Exclude the tests of the test setup itself.
     long = [
@@ -33,13 +33,26 @@ def test_every_soak_test_belongs_to_a_part() -> None:
     assert len(long) >= 9
 
 
+def test_the_release_parts_contain_each_test_file_once() -> None:
+    def files(paths):
+        return {file for path in paths for file in [ROOT / path, *(ROOT / path).rglob("test_*.py")] if file.is_file()}
+
+    selected = []
+    for part in (part for part in soak.PARTS if part.tier == soak.RELEASE):
+        ignored = [option.removeprefix("--ignore=") for option in part.options if option.startswith("--ignore=")]
+        assert all((ROOT / path).exists() for path in part.tests)
+        selected += files(part.tests) - files(ignored)
+
+    assert sorted(selected) == sorted(files(["tests"]))
+
+
 def test_parts_are_listed_and_chosen() -> None:
     output = subprocess.run([*SOAK, "--list", "fuzz", "kills"], capture_output=True, text=True, check=True).stdout
     assert [line.split()[0] for line in output.splitlines()] == ["kills", "fuzz"]
 
     wrong = subprocess.run([*SOAK, "fuz"], capture_output=True, text=True, check=False)
     assert wrong.returncode == 2
-    assert "unknown part fuz; choose from storage, " in wrong.stderr
+    assert "unknown part fuz; choose from release, " in wrong.stderr
 
 
 @pytest.mark.slow
@@ -58,7 +71,7 @@ def test_failures_are_listed_with_their_rerun_commands(
     output = capfd.readouterr().out
     assert "=== part 1 of 2: bad: one that fails; about 1 minutes" in output
     assert "seed 17" in output
-    assert "\nbad         FAILED in " in output
-    assert "\ngood        passed in " in output
+    assert re.search(r"\nbad +FAILED in ", output)
+    assert re.search(r"\ngood +passed in ", output)
     rerun = r"^    BALSAD_SOAK=1 \S+ -m pytest --timeout=7200 --hypothesis-seed=\d+ \S*test_one.py::test_bad$"
     assert re.search(rerun, output, re.MULTILINE)

@@ -32,6 +32,7 @@ from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated, programs_of
 from tests.kit.processes.sandbox import run
 from tests.kit.processes.servers import newest
+from tests.kit.processes.variants import soak
 from tests.kit.programs.quick_guard import PACE
 from tests.kit.waiting import wait_until
 
@@ -187,7 +188,7 @@ class Sizes:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
+@pytest.mark.parametrize("kind", ["3.7", *soak("balsad", "3.5", release=False)])
 def test_the_guard_compacts_and_defragments(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Compaction, then defragmentation: a member at a time, and the leader last, after another one leads."""
     with operated(tmp_path, kind, monkeypatch) as cluster:
@@ -241,7 +242,7 @@ def test_hosts_with_units_and_with_static_pods(cluster: str, tmp_path: Path) -> 
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
+@pytest.mark.parametrize("kind", ["3.7", *soak("balsad", "3.5", release=False)])
 def test_guards_on_three_hosts_among_faults(kind: str, tmp_path: Path) -> None:
     """A split network, slow and full disks, a full target, a guard that is given up, a repair by hand."""
     programs_of(kind)  # skips where it is missing
@@ -263,7 +264,7 @@ def takes_writes(cluster: Hosts) -> bool:
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
+@pytest.mark.parametrize("kind", ["3.7", *soak("balsad", "3.5", release=False)])
 def test_two_guards_through_two_bad_weeks(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     flags = ("--quota-backend-bytes=8000000",)
     with operated(tmp_path, kind, monkeypatch, *flags) as cluster:

@@ -12,6 +12,7 @@ from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from tests.kit.balsadm.guarded import guarded
 from tests.kit.hosts.recover_hosts import Host, Hosts, programs_of
+from tests.kit.processes.variants import soak
 from tests.kit.programs.quick_guard import PACE
 
 LASTS_S = 5.0
@@ -57,7 +58,7 @@ class TlsHosts(Hosts):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("kind", ["balsad", "3.5", "3.7"])
+@pytest.mark.parametrize("kind", ["3.7", *soak("balsad", "3.5", release=False)])
 def test_an_expired_certificate_gives_an_alert_instead_of_a_replacement(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,9 +13,10 @@ import pytest
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import keys_of
 from tests.kit.hosts.recover_hosts import Hosts, operated
+from tests.kit.processes.variants import soak
 from tests.kit.programs.killed_repair import MOMENTS
 
-KINDS = ["balsad", "3.5", "3.7", "mixed"]
+KINDS = ["mixed", *soak("balsad", "3.5", "3.7", release=False)]
 
 
 def member_lost(cluster: Hosts) -> list[str]:
