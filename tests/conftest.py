@@ -17,6 +17,7 @@ pytest_plugins = [
     "tests.kit.plugins.event_loops",
     "tests.kit.plugins.frozen_heap",
     "tests.kit.plugins.leaks",
+    "tests.kit.plugins.placement",
     "tests.kit.plugins.reports",
     "tests.kit.plugins.skips",
 ]

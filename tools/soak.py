@@ -94,7 +94,7 @@ PARTS: Final = (
         "tests/property/test_property_bolt_power_cut.py",
         "tests/property/test_property_wal_power_cut.py",
         "tests/interop/server/storage/test_interop_power_cut.py",
-        "tests/unit/server/storage/test_storage_bolt_real.py",
+        "tests/interop/server/storage/test_storage_bolt_real.py",
     )),
     Part("properties", "property and model tests with new examples, ten rounds", 30, (
         "tests/property",
@@ -130,11 +130,11 @@ PARTS: Final = (
         "tests/interop/balsadm/backup/test_interop_follow_hour.py",
     ), workers=1),
     Part("restores", "1,000 seeds of random backups, restores and damaged files, and injected faults", 45, (
-        "tests/unit/balsadm/backup/timelines/test_timelines_model.py",
+        "tests/interop/balsadm/backup/timelines/test_timelines_model.py",
         "tests/interop/balsadm/backup/test_interop_restore_story.py",
     )),
     Part("year", "300 seeds of two guards with changes of keys, secrets and hosts; their requests", 120, (
-        "tests/unit/balsadm/backup/test_backup_year.py",
+        "tests/interop/balsadm/backup/test_backup_year.py",
         "tests/interop/balsadm/backup/test_interop_backup_requests.py",
     )),
     Part("health", "the fault matrix of `balsadm status` on each etcd release and on balsad", 30, (
@@ -213,7 +213,7 @@ PARTS: Final = (
         "tests/operator/test_operator_protect.py",
     ), workers=1),
     Part("bench", "the Kubernetes benchmark, at a small size", 5, (
-        "tests/unit/bench/test_bench_run.py",
+        "tests/interop/bench/test_bench_run.py",
     )),
     Part("size", "8 GiB under a memory limit of 2 GiB, and balsadm at that size; needs 35 GB of disk space", 60, (
         "tests/interop/server/core/test_interop_memory_limit.py",

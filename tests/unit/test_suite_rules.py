@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+import traceback
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -10,6 +11,7 @@ import pytest
 
 from balsad.server.config.build_info import is_compiled
 from tests.kit.plugins import skips
+from tests.kit.processes.failures import cause, json_output
 
 ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.slow
@@ -90,8 +92,12 @@ def test_failure_with_open_socket():
 def test_after_failure():
     gc.collect()
 
+def test_server_in_unit_test():
+    subprocess.run(["true", "--listen-peer-urls=http://127.0.0.1:0"])
+
+@pytest.mark.soak
 def test_expected_skip():
-    pytest.skip("BALSAD_SOAK=1")
+    assert False
 
 def test_unexpected_skip():
     pytest.skip("a program is not installed")
@@ -100,20 +106,25 @@ def test_unexpected_skip():
 
 @pytest.fixture(scope="module")
 def run(tmp_path_factory):
-    """The outcome of each sample test, and pytest's output."""
+    """The outcome of each sample test, pytest's output, and the directory of its reports."""
     directory = tmp_path_factory.mktemp("sample")
-    (directory / "test_sample.py").write_text(SAMPLE)
+    (directory / "tests/unit").mkdir(parents=True)
+    (directory / "tests/unit/test_sample.py").write_text(SAMPLE)
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("BALSAD", "PYTEST"))}
     command = [sys.executable, "-m", "pytest", "-c", "pyproject.toml", "-p", "tests.conftest", "-p", "no:cacheprovider"]
     command += [f"--junitxml={directory}/results.xml", f"--basetemp={directory}/tmp", f"--rootdir={directory}"]
     output = subprocess.run(
-        [*command, directory], cwd=ROOT, env={**environ, "BALSAD_STRICT_SKIPS": "1"}, capture_output=True, text=True
+        [*command, f"--reports={directory}/run", directory],
+        cwd=ROOT,
+        env={**environ, "BALSAD_STRICT_SKIPS": "1"},
+        capture_output=True,
+        text=True,
     ).stdout
     outcomes = {}
     # A test that fails and then has an error at teardown is listed twice.
     for case in ElementTree.parse(directory / "results.xml").iter("testcase"):
         outcomes.setdefault(case.get("name"), []).extend(part.tag for part in case if part.tag != "properties")
-    return outcomes, output
+    return outcomes, output, directory
 
 
 @pytest.mark.parametrize(
@@ -134,13 +145,30 @@ def run(tmp_path_factory):
         ("intended_leak", []),
         ("after_leak", []),
         ("after_failure", []),
+        ("server_in_unit_test", ["error"]),
         ("expected_skip", ["skipped"]),
         ("unexpected_skip", ["failure"]),
     ],
 )
 def test_outcome(run, name, expected):
-    outcomes, output = run
+    outcomes, output, _ = run
     assert outcomes[f"test_{name}"] == expected, output
+
+
+def test_failures_and_durations_are_written_to_files(run):
+    assert "WaitTimeout" in (run[2] / "run.failures.txt").read_text()
+    assert "\tpassed\ttests/unit/test_sample.py::test_after_leak\n" in (run[2] / "run.durations.tsv").read_text()
+
+
+def test_the_report_of_a_scenario_begins_with_its_failed_command():
+    done = subprocess.run([sys.executable, "-c", "import missing"], capture_output=True, text=True)
+    with pytest.raises(AssertionError) as raised:
+        json_output(done)
+
+    lines = cause("progress\n" * 100 + "".join(traceback.format_exception(raised.value))).splitlines()
+
+    assert lines[1].endswith(" -c 'import missing'")
+    assert lines[2:5] == ["exit code 1", "standard error:", "    Traceback (most recent call last):"]
 
 
 def test_skips_are_summarized_with_the_way_to_enable_them(run):

@@ -5,6 +5,7 @@ import subprocess
 import weakref
 
 _processes = weakref.WeakSet()
+_commands = []
 
 
 def not_waited_for():
@@ -12,7 +13,14 @@ def not_waited_for():
     return [process.pid for process in list(_processes) if process.returncode is None]
 
 
+def take_commands():
+    """The command lines of the processes that were started since the last call."""
+    return [_commands.pop(0) for _ in range(len(_commands))]
+
+
 def record(process):
+    is_list = isinstance(process.args, list | tuple)
+    _commands.append(" ".join(map(str, process.args)) if is_list else str(process.args))
     _processes.add(process)
 
 
