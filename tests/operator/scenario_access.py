@@ -45,7 +45,7 @@ def answering(*, ssh=PASSWORD, sudo=PASSWORD):
 
 
 def assert_no_connection(host):
-    assert host.run("pgrep -ax ssh; ls -d /tmp/balsadm-*", check=False) == ""
+    host.wait("! pgrep -x ssh && ! ls -d /tmp/balsadm-*")
 
 
 def sudo_with_agent(operator):

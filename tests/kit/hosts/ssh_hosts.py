@@ -65,6 +65,7 @@ def ssh_hosts(scratch: Path, monkeypatch: pytest.MonkeyPatch, login_shell: str =
         (bin_dir / "ssh").write_text(f'#!/bin/sh\nexec {ssh} -F {config} "$@"\n')
         (bin_dir / "ssh").chmod(0o755)
         monkeypatch.setenv("PATH", f"{bin_dir}:{os.environ['PATH']}")
+        monkeypatch.setattr(ATTENDANCE, "is_interrupted", False)
         monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
         try:
             yield

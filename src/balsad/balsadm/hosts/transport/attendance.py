@@ -23,6 +23,8 @@ class Attendance:
         """The hosts of the endpoints that the operator has given."""
         self.refusals: dict[str, tuple[str, str]] = {}
         """By host: why its last login was refused, and a command that tests it."""
+        self.is_interrupted = False
+        """Threads that outlive an interrupted command must not log in again."""
         self._cleanups = ExitStack()
         self._noted: set[str] = set()
         self._terminal = threading.Lock()
@@ -31,9 +33,12 @@ class Attendance:
 
     @contextmanager
     def of_command(self, output: Output) -> Iterator[None]:
-        self.output = output
+        self.output, self.is_interrupted = output, False
         try:
             yield
+        except KeyboardInterrupt:
+            self.is_interrupted = True
+            raise
         finally:
             self.close()
 

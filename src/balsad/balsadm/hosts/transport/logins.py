@@ -163,7 +163,8 @@ class Logins:
                 except LoginError as error:
                     raise JumpError(error.destination, error.reason, has_prompted=error.has_prompted) from None
             with ATTENDANCE.prompting() if may_prompt else nullcontext():
-                may_prompt = may_prompt and _may_ask()  # the command may have ended meanwhile
+                if ATTENDANCE.is_interrupted:
+                    raise LoginError(destination, "interrupted")
                 options = [*ATTENDANCE.batch_options, CONNECT_TIMEOUT, *([] if may_prompt else ["-oBatchMode=yes"])]
                 if may_prompt and "proxycommand" in destination.settings:
                     options = []  # the timeout would include the prompts of that command

@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import subprocess
 import tempfile
 import time
@@ -26,7 +27,6 @@ _FAST_CIPHER: Final = "aes128-gcm@openssh.com"
 """Processors implement it, so that a transfer of data takes less time."""
 _SOCKET_PARENT: Final = re.compile(r"/[\w./-]{0,55}", re.ASCII)
 """A socket's path has at most 103 bytes on macOS, of which balsadm and ssh need 41."""
-_IGNORING_INTERRUPTS: Final = ("sh", "-c", 'trap "" INT; exec "$@"', "sh")
 _WATCHDOG: Final = ("sh", "-c", 'read -r _; kill "$1"; rm -rf "$2"', "sh")
 _NOISE: Final = re.compile(
     r"(?m)^(Warning: Permanently added|Permission denied, please|stdio forwarding failed|.* by UNKNOWN port"
@@ -67,9 +67,14 @@ class Master:
         sharing = ("-oControlMaster=yes", "-oControlPersist=no", f"-oControlPath={self._socket}")
         # With a lower log level, ssh would not say why it has failed.
         fixed = ("-N", "-oClearAllForwardings=yes", "-oLogLevel=INFO", KEEPALIVE, *sharing)
-        command = [*_IGNORING_INTERRUPTS, *self._command(*options, *fixed, *self._cipher())]
+        command = self._command(*options, *fixed, *self._cipher())
         launch = destination.account.launch(may_prompt=may_prompt)
-        process = subprocess.Popen(command, stdin=null, stdout=null, stderr=self._log, **launch)
+        # If ssh only ignored the signal, a prompt would take it for an empty password.
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+        try:
+            process = subprocess.Popen(command, stdin=null, stdout=null, stderr=self._log, **launch)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
         self._cleanups.callback(_end, process)
         command = [*_WATCHDOG, str(process.pid), self._directory]
         launch = destination.account.launch()
