@@ -15,7 +15,7 @@ from tests.kit.hosts.sshd_hosts import PASSWORD, allow_sudo, in_terminal, instal
 from tests.kit.installations.cluster import client_url, installed_cluster
 from tests.operator.scenario_installations import Operator
 
-RECOVER = "sudo /home/ops/bin/balsadm recover"
+RECOVER = "sudo /var/ops/bin/balsadm recover"
 
 
 def lose_data(operator, hosts):
@@ -80,7 +80,7 @@ def passwords(operator):
     assert "$ecret" not in shown
     assert_no_connection(first)
     for host in operator.cluster.members:
-        search = "journalctl -a | grep -F '$ecret'; grep -rlF '$ecret' /var/lib/balsad /var/tmp /tmp /home/ops"
+        search = "journalctl -a | grep -F '$ecret'; grep -rlF '$ecret' /var/lib/balsad /var/tmp /tmp /var/ops"
         assert host.run(search, check=False) == ""
 
 
@@ -128,7 +128,7 @@ def laptop(operator):
     for host in members:
         restart_sshd(host, "Port 2222")
         config += f"Host etcd-{host.name}\nHostName {host.address}\nUser ops\nPort 2222\nProxyJump jump\n"
-    bastion.write("/home/ops/.ssh/config", config)
+    bastion.write("/var/ops/.ssh/config", config)
     code, printed = without_terminal(bastion, "balsadm recover")
     assert code != 0 and "--endpoints" in printed
     for verdict in ("DROP", "REJECT"):

@@ -31,13 +31,13 @@ def install_sshd(hosts, directory):
     above = {*Path(sys.executable).resolve().parents, *program.parents, ROOT, *ROOT.parents}
     for host in hosts:
         host.run(f"rm -rf /root/.ssh /etc/ssh/ssh_config.d; chmod o+rx {shlex.join(map(str, above))}")
-        host.run(f"useradd -m ops && printf '%s\\n' {shlex.quote(f'ops:{PASSWORD}')} | chpasswd")
+        host.run(f"useradd -m -d /var/ops ops && printf '%s\\n' {shlex.quote(f'ops:{PASSWORD}')} | chpasswd")
         host.run(
             f"mkdir -p /run/sshd ~ops/bin && ln -s {program} ~ops/bin/ && sed -i 's/nullok/nodelay/' /etc/pam.d/*-auth"
         )
         files = {"id_ed25519": key, "authorized_keys": public, "known_hosts": f"10.0.0.*,[10.0.0.*]:* {public}"}
         for name, text in files.items():
-            host.write(f"/home/ops/.ssh/{name}", text)
+            host.write(f"/var/ops/.ssh/{name}", text)
         host.write("/etc/ssh/key", key)
         host.run("chown -R ops:ops ~ops && chmod 600 /etc/ssh/key ~ops/.ssh/*")
         allow_sudo(host, "NOPASSWD:")
@@ -58,7 +58,7 @@ def restart_sshd(host, *settings):
 
 def _as_ops(host, line):
     user = ["setpriv", "--reuid=ops", "--regid=ops", "--init-groups"]
-    environ = ["HOME=/home/ops", "PATH=/home/ops/bin:/usr/local/bin:/usr/bin:/bin", "TERM=xterm", "LANG=C.UTF-8"]
+    environ = ["HOME=/var/ops", "PATH=/var/ops/bin:/usr/local/bin:/usr/bin:/bin", "TERM=xterm", "LANG=C.UTF-8"]
     print(f"ops@{host.name}$ {line}", flush=True)
     return host.command(*user, "env", "--default-signal=INT", *environ, "sh", "-c", f"cd; {line}")
 

@@ -23,7 +23,6 @@ if TYPE_CHECKING:
 
 UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
-_USE_SSH: Final = ("recover", "restore", "doctor", "top", "restart", "upgrade", "member", "certs")
 
 
 class Done(Exception):
@@ -72,8 +71,10 @@ class Context:
             from balsad.balsadm.invocation.detection import route_to_containers
 
             route_to_containers(connection.endpoints)
-        if connection.statefulset is None and not connection.discovery_srv:
-            self._offer_tunnels(connection)
+        if not os.environ.get(UNATTENDED) and not self.given("skip-hosts", "print", "to-dir", "to-file"):
+            from balsad.balsadm.invocation.tunnelling import offer_tunnels
+
+            offer_tunnels(connection, self.name)
         if connection.lacks_tls_files:
             from balsad.balsadm.invocation.detection import borrow_certificates
 
@@ -81,20 +82,6 @@ class Context:
                 self._has_borrowed = True
                 self.output.note("detected.certificates", host=connection.borrowed_from)
         return connection
-
-    def _offer_tunnels(self, connection: Connection) -> None:
-        """Not for services and monitoring: they must notice that a cluster's ports are closed."""
-        command = self.name.partition(" ")[0]
-        is_attended = command in _USE_SSH or (command == "status" and connection.cluster is None)
-        if (
-            is_attended
-            and not os.environ.get(UNATTENDED)
-            and not self.given("skip-hosts", "print", "to-dir", "to-file")
-        ):
-            from balsad.balsadm.cluster import routes
-            from balsad.balsadm.hosts.transport.tunnels import SshTunnels
-
-            routes.offer_tunnels(SshTunnels(), connection.endpoints)
 
     def announce_cluster(self) -> None:
         """Say which cluster was found, if nothing has named one. Raises Problem if this machine has several."""

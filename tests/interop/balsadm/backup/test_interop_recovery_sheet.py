@@ -26,7 +26,9 @@ def kept_credentials(url, settings):
     values = {"AWS_SECRET_ACCESS_KEY": settings.get("secret-access-key")}
     for setting in kind_of(url).credentials:
         if value := settings.get(setting.name):
-            values[setting.variables[0]] = Path(value).read_text() if setting.value is Value.SECRET_FILE else value
+            values[setting.variables[0]] = (
+                Path(value).read_text().strip() if setting.value is Value.SECRET_FILE else value
+            )
     return values
 
 

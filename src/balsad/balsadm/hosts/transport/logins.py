@@ -71,6 +71,13 @@ class Logins:
         destination = self._by_address.get(address)
         return None if destination is None else self._logins.get(destination)
 
+    def can_share(self, address: str) -> bool:
+        """Whether there is an ssh that shares connections. Contacts no host."""
+        try:
+            return bool(self._resolve(address))
+        except OSError:
+            return False
+
     def master(self, address: str, timeout_s: float = LOGIN_S) -> Master | None:
         """None for an ssh that cannot share connections. Raises LoginError, Interrupted, OSError."""
         with self._address_locks[address]:
@@ -85,7 +92,7 @@ class Logins:
         return master
 
     def _resolve(self, address: str) -> list[SshDestination]:
-        key = address, os.environ.get("PATH", "")
+        key = address, os.environ.get("PATH", "")  # which selects the ssh
         if key not in self._candidates:
             ATTENDANCE.at_end(self._forget)
             self._candidates[key] = [found for account in accounts() for found in self._destinations(account, address)]

@@ -12,7 +12,7 @@ import queue
 import socket
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -33,7 +33,9 @@ _OPEN_S: Final = 1.0
 class SshTunnels:
     """It may be used from several threads."""
 
-    def __init__(self) -> None:
+    def __init__(self, names: Mapping[str, str]) -> None:
+        """`names`: by host, the ssh destinations of the cluster file."""
+        self._names = names
         self._errors: dict[str, OSError | None] = {}
         """By host: the result of the last direct connection."""
         self._prepared: set[str] = set()
@@ -48,7 +50,11 @@ class SshTunnels:
         results: queue.SimpleQueue[bool] = queue.SimpleQueue()
         for address in endpoints:
             threading.Thread(target=lambda own: results.put(self._connects(own)), args=[address], daemon=True).start()
-        return not any(results.get() for _ in endpoints)
+        if any(results.get() for _ in endpoints):
+            return False
+        from balsad.balsadm.hosts.transport.logins import LOGINS
+
+        return any(map(LOGINS.can_share, filter(None, (self._ssh_name(host) for host, _ in endpoints))))
 
     def prepare(self, addresses: Sequence[Address]) -> None:
         """Log in now, because that takes longer than the timeout of a request, and may prompt. Raises Problem."""
@@ -59,14 +65,14 @@ class SshTunnels:
         on_all(list(ports.items()), self._prepare)
 
     def _prepare(self, address: Address) -> None:
-        from balsad.balsadm.hosts.transport.ssh import SshTransport, ssh_to
+        from balsad.balsadm.hosts.transport.ssh import SshTransport
 
         host = address[0]
-        if is_loopback(host) or not ssh_to(host) or (host not in self._errors and self._connects(address)):
+        if not (name := self._ssh_name(host)) or (host not in self._errors and self._connects(address)):
             return
         with suppress(Problem):  # the survey reports it
-            SshTransport(host, "").log_in()
-        if (master := _master_of(host)) is None or isinstance(self._errors[host], ConnectionRefusedError):
+            SshTransport(name, "").log_in()
+        if (master := self._master_of(host)) is None or isinstance(self._errors[host], ConnectionRefusedError):
             return
         if not self._inside(master, address) and "prohibited" in master.channel_error():
             raise Problem("no-forwarding", code=REFUSED, host=host, port=address[1])
@@ -74,7 +80,7 @@ class SshTunnels:
     def route(self, host: str, port: int) -> Address | str:
         """The address itself, or the path of a socket. Raises OSError."""
         address = host, port
-        if self._errors.get(host, True) is None or (master := _master_of(host)) is None:
+        if self._errors.get(host, True) is None or (master := self._master_of(host)) is None:
             return address
         is_dropped = host in self._errors and not isinstance(self._errors[host], ConnectionRefusedError)
         is_decided = is_dropped or host in self._tunnelled
@@ -108,9 +114,16 @@ class SshTunnels:
                 return inside
         return ""
 
+    def _ssh_name(self, host: str) -> str:
+        """Empty for this machine, and for a host that the cluster file may know by another name."""
+        from balsad.balsadm.hosts.transport.ssh import ssh_to
 
-def _master_of(host: str) -> Master | None:
-    from balsad.balsadm.hosts.transport.logins import LOGINS
+        if is_loopback(host) or not ssh_to(host):
+            return ""
+        return self._names.get(host, "") if self._names else host
 
-    login = LOGINS.known(host)
-    return login.master if login and login.master and login.master.is_open else None
+    def _master_of(self, host: str) -> Master | None:
+        from balsad.balsadm.hosts.transport.logins import LOGINS
+
+        login = LOGINS.known(self._names.get(host, host))
+        return login.master if login and login.master and login.master.is_open else None
