@@ -26,6 +26,8 @@ from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
 FILE: Final = "journal.jsonl"
 CHANGED_MEMBERS: Final = "changed_members"
 """The fact with the names of the members whose hosts the operation changes. It is null or absent for all."""
+WITHIN: Final = "within"
+"""The fact with the ID of an interrupted operation, under whose locks this one runs."""
 PLAN: Final = "plan"
 END: Final = "end"
 STAMP: Final = r"\d{8}-\d{6}(?:_[0-9a-f]{8})?"
@@ -80,6 +82,17 @@ class Journal:
         """The name of the cluster, or its first endpoint."""
         return str(self.facts.get("cluster", ""))
 
+    @property
+    def admits_renewal(self) -> bool:
+        """Whether certificates may be renewed before it is resumed. It may be unable to finish without that."""
+        return self.facts.get("kind") != "certificates" and not self.is_held
+
+    @property
+    def outer(self) -> Journal | None:
+        """See WITHIN."""
+        name = self.facts.get(WITHIN)
+        return Journal(os.path.join(os.path.dirname(self.directory), name)) if name else None
+
     def path(self, name: str) -> str:
         """A file beside the journal."""
         return os.path.join(self.directory, name)
@@ -98,7 +111,8 @@ class Journal:
         gate = os.open(os.path.join(os.path.dirname(self.directory), "lock"), os.O_RDWR | os.O_CREAT, 0o600)
         try:
             fcntl.flock(gate, fcntl.LOCK_EX)
-            refuse_second(os.path.dirname(self.directory), str(facts["cluster"]), str(facts.get("cluster_id", "")))
+            cluster, cluster_id = str(facts["cluster"]), str(facts.get("cluster_id", ""))
+            refuse_second(os.path.dirname(self.directory), cluster, cluster_id, within=str(facts.get(WITHIN, "")))
             self._open()
             self.write(PLAN, "done", **facts)
         finally:
@@ -215,10 +229,11 @@ def unfinished(repairs: str, cluster: str = "") -> list[Journal]:
     return journals
 
 
-def refuse_second(repairs: str, cluster: str, cluster_id: str = "") -> None:
-    """Raises Problem while a repair of this cluster is unfinished."""
+def refuse_second(repairs: str, cluster: str, cluster_id: str = "", *, within: str = "") -> None:
+    """Raises Problem while a repair of this cluster is unfinished, other than an interrupted one `within`."""
     for other in unfinished(repairs):
         if other.cluster == cluster or (cluster_id and other.facts.get("cluster_id") == cluster_id):
             if other.is_held:
                 raise Problem("repair-runs", code=REFUSED, repair=other.id)
-            raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.directory)
+            if other.id != within:
+                raise Problem("repair-unfinished", code=REFUSED, repair=other.id, path=other.directory)

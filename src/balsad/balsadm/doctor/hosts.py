@@ -97,7 +97,7 @@ def _check_repairable(
     supervisor_of(host).require_movable_data()
     supervisor_of(host).require_placeable_data(installation)
     if is_reachable:
-        HostWork(host, "").require_space(max(other.size for other in members))
+        HostWork(host, "").require_space_to_replace(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)
     require_rejoins(installation, {}, endpoints)

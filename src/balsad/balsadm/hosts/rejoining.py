@@ -68,8 +68,8 @@ def require_intact_files(member: Installation) -> None:
     except FilesInUse:
         return  # the operations that stop such a member save a snapshot first
     if missing:
-        # A defragmentation writes the open database to a new file.
-        arguments = ("space", "--keep", "all") if missing == "db" else ("member", host.name)
+        # A defragmentation writes the open database to a new file. The repair of a log depends on the other members.
+        arguments = ("space", "--keep", "all") if missing == "db" else ()
         facts = {"member": host.name, "host": host.place, "path": paths[missing]}
         raise Problem("files-deleted", code=REFUSED, command=command_line("balsadm", "recover", *arguments), **facts)
 

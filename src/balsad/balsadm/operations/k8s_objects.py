@@ -57,7 +57,7 @@ class Chosen:
 
 
 @dataclass(slots=True)
-class Survey:
+class ObjectCensus:
     """What the plan needs to know of the chosen objects' values."""
 
     finalizers: dict[bytes, list[str]] = field(default_factory=dict)
@@ -87,8 +87,8 @@ def load_pages(session: ClusterSession, state: State, *groups: Sequence[bytes]) 
                 yield page
 
 
-def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: bool) -> Survey:
-    survey = Survey()
+def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: bool) -> ObjectCensus:
+    survey = ObjectCensus()
     for page in load_pages(session, chosen.state, [obj.key for obj in chosen.all]):
         for kv in page:
             survey.finalizers[kv.key] = _finalizers(kv)

@@ -262,9 +262,11 @@ def _open_repair(sources: Sources) -> OpenRepair | None:
         return None  # a user who cannot read the journals has started no repair
     if not known:
         return None
-    names = known[0].facts.get(CHANGED_MEMBERS)
+    names = known[-1].facts.get(CHANGED_MEMBERS)
     changed = frozenset(map(str, names)) if isinstance(names, list) else None
-    return OpenRepair(id=known[0].id, is_running=known[0].is_held, changed_members=changed)
+    return OpenRepair(
+        id=known[-1].id, is_running=known[-1].is_held, admits_renewal=known[-1].admits_renewal, changed_members=changed
+    )
 
 
 def _facts_of(sources: Sources, members: Sequence[MemberStatus], depth: Depth) -> Facts:

@@ -168,6 +168,7 @@ class OpenRepair:
     is_running: bool
     changed_members: frozenset[str] | None = None
     """The members that it may have stopped on purpose; None for all."""
+    admits_renewal: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -171,7 +171,7 @@ class HostExaminer:
         host, message = installation.host, diagnosis.message_id
         if not evidence.is_running:
             evidence = self._with_data(evidence, member, host, message)
-        elif member.health in (Health.LAGGING, Health.PARTITIONED) and self.reads_data and not host.pod:
+        elif member.health not in (Health.FOREIGN, Health.CORRUPT) and self.reads_data and not host.pod:
             # It never follows the leader with another member's data, or with committed entries that the leader lacks.
             with suppress(Problem):
                 found = self._read_files(evidence, member, host)

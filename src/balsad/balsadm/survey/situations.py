@@ -45,6 +45,7 @@ _FAILING: Final = (Id.REJECTED, Id.ACCESS_DENIED, Id.PARTITIONED, Id.LAGGING, Id
 
 RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     Stage.OPERATION: (
+        TableRule(blockers.expired_certificates, (Id.CERTIFICATES,), "A certificate has expired", "`certs renew`"),
         TableRule(
             blockers.stopped_bystanders,
             (Id.STOPPED, Id.FAILED),

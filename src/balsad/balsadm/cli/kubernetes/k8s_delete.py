@@ -40,7 +40,7 @@ from balsad.balsadm.operations.k8s_objects import (
     NAMESPACE,
     NAMESPACES,
     Chosen,
-    Survey,
+    ObjectCensus,
     deletion_obstacles,
     free_request,
     holder_of,
@@ -227,7 +227,7 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
     report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
-def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Survey) -> None:
+def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: ObjectCensus) -> None:
     about = chosen.about
     context.output.result.update(kind=about.kind, namespace=about.namespace, name=about.name, inside=len(chosen.inside))
     since = read_metadata(own).get("deletionTimestamp")

@@ -13,7 +13,7 @@ from cryptography import x509
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cli.operation import make_runner, start
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -24,6 +24,7 @@ from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
 from balsad.balsadm.operations.certs.renewal import CertificatesGoal, Renewal, RenewalPlan, Replacement
+from balsad.balsadm.operations.engine.runner import interrupted_operation
 from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 from balsad.balsadm.survey.member_hosts import inspect_members
 
@@ -123,10 +124,12 @@ def _replace(
     make_goal: Callable[[], CertificatesGoal],
     timeout_s: float,
 ) -> None:
-    runner = start(context)
+    may_restart = task is Task.RENEW_CA or context.name == "certs install"
+    earlier = interrupted_operation(context.session)
+    within = earlier.id if earlier is not None and earlier.admits_renewal and not may_restart else ""
+    runner = make_runner(context) if within else start(context)
     context.output.note("certs.finding-members")
     cluster = connect(context.session, may_be_down=True)
-    may_restart = task is Task.RENEW_CA or context.name == "certs install"
 
     def make_plan() -> RenewalPlan | None:
         inventory = _editable(context, cluster, task)
@@ -136,7 +139,7 @@ def _replace(
             context.output, cluster, inventory, replacements, timeout_s, may_restart=may_restart
         )
 
-    with runner.prepared() as journal:
+    with runner.prepared(within=within) as journal:
         if not runner.carry_out(cluster, journal, Renewal, make_plan, make_goal()):
             context.output.result["files"] = []
             context.output.say("certs.nothing")

@@ -120,9 +120,10 @@ def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
     except Problem as problem:
         # If no member responds, that may be the reason for the rebuild.
         if problem.code == REFUSED:
-            if not _is_empty_successor(context, in_snapshot):
+            if _is_empty_successor(context, in_snapshot):
+                context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
+            elif not isinstance(context, DelegatedContext):  # `recover` has shown both, and the operator has chosen
                 raise
-            context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
     runner, cluster = make_runner(context), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)

@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import exists
@@ -303,7 +304,7 @@ def plan_replacement(
     elif stale:
         roll = _plan_roll(output, cluster, inventory, stale, timeout_s)
     alive = [*running, *crashed]
-    has_quorum = 2 * len(alive) > len(inventory.members)
+    has_quorum = len(alive) >= quorum_of(len(inventory.members))
     awaited = alive if has_quorum else []
     return RenewalPlan(
         replacements=tuple(replacements),
@@ -311,6 +312,7 @@ def plan_replacement(
         hosts=tuple(member.host for member in members if member.problem is None and not member.host.is_lost),
         roll=tuple(roll),
         restart_together=tuple(together),
+        lacks_quorum=not has_quorum and not cluster.serving(cluster.client.endpoints),
         await_members=tuple(member.host for member in awaited),
         health_checks=tuple(filter(None, (plan_health_check(inventory, member.name) for member in awaited))),
         timeout_s=timeout_s,

@@ -40,7 +40,7 @@ from balsad.balsadm.operations.certs.inventory import (
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberChange
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import RollingOperation
@@ -109,6 +109,8 @@ class RenewalPlan:
     """Members that must be healthy in the end."""
     health_checks: tuple[HealthCheck, ...] = ()
     """For those members, in case this machine cannot connect to them."""
+    lacks_quorum: bool = False
+    """Whether too few members run, so that only their files and handshakes can be verified."""
     is_verified_on_hosts: bool = False
     """Whether it could not, so that these checks have shown their health."""
     timeout_s: float = TIMEOUT_S
@@ -139,7 +141,7 @@ class CertificatesGoal(Goal[RenewalPlan]):
     supplied: tuple[str, ...] | None = None
     """The PEM of each certificate that `certs install` was given. It replaces those with the same key."""
 
-    def require(self, survey: Survey, plan: RenewalPlan | None) -> None:
+    def require(self, survey: FinalState, plan: RenewalPlan | None) -> None:
         inventory = take_inventory(inspect_members(survey.session, survey.cluster), survey.session.connection)
         for name, problem in inventory.failures.items():
             raise Problem(
@@ -209,7 +211,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         return Intent(
             hosts=self.plan.hosts,
             restarted=(*together, *self.plan.roll),
-            is_verified_on_hosts=self.plan.is_verified_on_hosts,
+            is_verified_on_hosts=self.plan.is_verified_on_hosts or self.plan.lacks_quorum,
         )
 
     def steps(self) -> list[Step]:
@@ -248,6 +250,8 @@ class Renewal(RollingOperation[RenewalPlan]):
                 source = next(target for target in plan.targets if old in pem.parse(target.old))
                 sentences.append(Note("certs.update-clients", {"file": source, "date": f"{pem.expiry(old):%Y-%m-%d}"}))
         sentences += [Note("certs.client-file", {"file": file}) for file in plan.client_files]
+        if plan.lacks_quorum:
+            sentences.append(Note("certs.still-down", {}))
         restarted = [host.name for host in (*plan.restart_together, *(change.host for change in plan.roll))]
         result = {"files": files, "restarted": restarted, "client_files": list(plan.client_files)}
         return Outcome(result=result, sentences=tuple(sentences))

@@ -19,6 +19,7 @@ from typing import Final
 from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -218,7 +219,7 @@ class DataGate:
             if not position.cluster_id:
                 return bool(pid)
             count = sum(cluster_id == f"{position.cluster_id:x}" for cluster_id, _ in running)
-            return 2 * count > (len(position.voters) or len(hosts))
+            return count >= quorum_of(len(position.voters) or len(hosts))
 
         return [position for position, pid in zip(positions, pids, strict=True) if serves(position, pid)]
 

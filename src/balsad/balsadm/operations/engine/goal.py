@@ -28,7 +28,7 @@ P = TypeVar("P")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Survey:
+class FinalState:
     """The cluster as new connections show it. All methods raise Problem."""
 
     session: ClusterSession
@@ -96,7 +96,7 @@ class Survey:
 
 class Goal(ABC, Generic[P]):
     @abstractmethod
-    def require(self, survey: Survey, plan: P | None) -> None:
+    def require(self, survey: FinalState, plan: P | None) -> None:
         """Raises Problem, or RequestError, unless the request is observed to hold.
 
         `plan` is None if the planner has found nothing to do. It only supplies what the steps have produced, such as a

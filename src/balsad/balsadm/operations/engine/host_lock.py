@@ -38,6 +38,7 @@ class Owner:
 
     @classmethod
     def of(cls, journal: Journal) -> Owner:
+        journal = journal.outer or journal
         identity = os.fsencode(f"{socket.gethostname()} {os.path.realpath(journal.directory)}")
         return cls(journal.stamp, zlib.crc32(identity) or 1)
 

@@ -27,6 +27,7 @@ from balsad.balsadm.base.journal import (
     CHANGED_MEMBERS,
     END,
     PLAN,
+    WITHIN,
     Journal,
     OutdatedError,
     refuse_second,
@@ -50,7 +51,7 @@ from balsad.balsadm.operations.engine.cluster_record import record_cluster, reco
 from balsad.balsadm.operations.engine.data_gate import DataGate
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import Disruption
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
@@ -60,7 +61,7 @@ from balsad.balsadm.operations.engine.steps import (
     GOAL,
     NOT_BACK,
     Action,
-    Facts,
+    JournalFacts,
     Operation,
     Runtime,
     Step,
@@ -96,7 +97,7 @@ class Runner:
     """Receives the kind of operation, and the owners whose claims count as its own."""
     observe_s: float | None
     """None without --observe: a resumed operation then keeps its own period."""
-    report_member: Callable[[MemberHost], Facts] | None = None
+    report_member: Callable[[MemberHost], JournalFacts] | None = None
     """See `Runtime`."""
 
     @property
@@ -105,13 +106,17 @@ class Runner:
         return interrupted_operation(self.session)
 
     @contextmanager
-    def prepared(self, *, supersedes: bool = False) -> Iterator[Journal]:
-        """`supersedes`: an interrupted operation is no obstacle, and is abandoned when this one begins."""
+    def prepared(self, *, supersedes: bool = False, within: str = "") -> Iterator[Journal]:
+        """`supersedes`: an interrupted operation is no obstacle, and is abandoned when this one begins.
+
+        `within`: the ID of an interrupted operation that is no obstacle either, and can be resumed afterwards.
+        """
         earlier = self.interrupted
         if not supersedes or (earlier is not None and earlier.is_held):
-            refuse_second(state_dir(os.environ, "repairs"), self.session.connection.title)
+            refuse_second(state_dir(os.environ, "repairs"), self.session.connection.title, within=within)
         journal = Journal.prepare(os.environ, self.session.connection.title)
         journal.supersedes = earlier if supersedes else None
+        journal.facts = {WITHIN: within} if within else {}
         try:
             yield journal
         finally:
@@ -130,7 +135,7 @@ class Runner:
         """Returns False if there is nothing to do, and the goal holds. `make_plan` changes nothing, and runs twice."""
         assert isinstance(goal, kind.GOAL)
         cluster.output = self.output
-        earlier = journal.supersedes
+        earlier, within = journal.supersedes, {WITHIN: journal.outer.id} if journal.outer else {}
         cluster_lock = lock.ClusterLock(cluster, Owner.of(journal), Owner.of(earlier) if earlier else None)
         data_gate = DataGate(cluster, journal, self.output)
 
@@ -141,7 +146,7 @@ class Runner:
                 return None
             title = self.session.connection.title
             journal.facts = {"kind": kind.KIND, "cluster": title, GOAL: to_plain(goal), **facts_of(planned)}
-            journal.facts = journal.facts | data_gate.facts
+            journal.facts = journal.facts | data_gate.facts | within
             operation = kind(cluster, journal)
             _check_hosts(self.output, operation.intent(), self.session.connection.endpoints)
             return operation
@@ -341,7 +346,7 @@ class Runner:
         output.result.update(outcome.result)
         output.report(*outcome.findings)
 
-        def require_goal(survey: Survey) -> None:
+        def require_goal(survey: FinalState) -> None:
             operation.goal.require(replace(survey, directory=operation.journal.directory), operation.plan)
 
         try:
@@ -394,7 +399,7 @@ class Runner:
 
 
 def interrupted_operation(session: ClusterSession) -> Journal | None:
-    return next(iter(unfinished(state_dir(os.environ, "repairs"), session.connection.title)), None)
+    return next(reversed(unfinished(state_dir(os.environ, "repairs"), session.connection.title)), None)
 
 
 def run_action(session: ClusterSession, action: Action, interrupted: Journal | None = None) -> None:
@@ -543,5 +548,5 @@ def _releasing(cluster_lock: lock.ClusterLock, journal: Journal) -> Iterator[Non
         yield
         has_succeeded = True
     finally:
-        is_interrupted = PLAN in journal.done and END not in journal.done
+        is_interrupted = (PLAN in journal.done and END not in journal.done) or journal.outer is not None
         cluster_lock.release(has_succeeded=has_succeeded, is_interrupted=is_interrupted)

@@ -38,7 +38,7 @@ from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.texts import Note
 
 P = TypeVar("P")
-Facts = Mapping[str, Any]
+JournalFacts = Mapping[str, Any]
 COMMAND_LINE: Final = "command_line"
 GOAL: Final = "goal"
 NOT_BACK: Final = frozenset(
@@ -61,7 +61,7 @@ class Step:
 
     id: str
     do: Callable[[], object]
-    places: Facts = field(default_factory=dict)
+    places: JournalFacts = field(default_factory=dict)
     """Values for its text, `step.ID`. Steps that share a text have IDs of the form `ID:SUFFIX`."""
     disrupts: Disruption | None = None
     """The member that it takes out of service. The runner asks the quorum gate first."""
@@ -88,7 +88,7 @@ class Action:
 class Outcome:
     """The result of an operation."""
 
-    result: Facts
+    result: JournalFacts
     sentences: tuple[Note, ...]
     findings: tuple[Finding, ...] = ()
     cluster_id: str = ""
@@ -111,7 +111,7 @@ class Runtime:
     """For a step that changes a host after a long wait. Raises Problem if another operation has run meanwhile."""
     observe_s: float
     data_gate: DataGate
-    report_member: Callable[[MemberHost], Facts] | None = None
+    report_member: Callable[[MemberHost], JournalFacts] | None = None
     """Prints the state and the last error of a member, and returns them."""
 
 
@@ -134,7 +134,7 @@ class Operation(ABC, Generic[P]):
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         self.cluster = cluster
         self.journal = journal
-        self._parsed: tuple[Facts, P] | None = None
+        self._parsed: tuple[JournalFacts, P] | None = None
 
     @property
     def plan(self) -> P:

@@ -27,7 +27,7 @@ from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.engine import peer_ports
-from balsad.balsadm.operations.engine.goal import Survey
+from balsad.balsadm.operations.engine.goal import FinalState
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.printer import Output
@@ -44,11 +44,11 @@ def verify(
     output: Output,
     intent: Intent,
     baseline: Baseline,
-    require_goal: Callable[[Survey], None],
+    require_goal: Callable[[FinalState], None],
 ) -> None:
     with cluster.reconnected() as fresh:
         if intent.is_verified_on_hosts:
-            require_goal(Survey(session=session, output=output, cluster=fresh, members=[], baseline=baseline))
+            require_goal(FinalState(session=session, output=output, cluster=fresh, members=[], baseline=baseline))
             return
 
         def check() -> list[MemberStatus]:
@@ -60,23 +60,23 @@ def verify(
 
         members = fresh.settled(check)
         require_silent(fresh, intent.left_behind)
-        survey = Survey(session=session, output=output, cluster=fresh, members=members, baseline=baseline)
+        survey = FinalState(session=session, output=output, cluster=fresh, members=members, baseline=baseline)
         if not intent.is_manual:  # an alarm lasts until the operator has replaced the data
             _require_service(survey, intent)
         require_goal(survey)
 
 
 def verify_unchanged(
-    session: ClusterSession, cluster: ClusterClient, output: Output, require_goal: Callable[[Survey], None]
+    session: ClusterSession, cluster: ClusterClient, output: Output, require_goal: Callable[[FinalState], None]
 ) -> None:
     """For a planner that has found nothing to do."""
     with cluster.reconnected() as fresh:
         with suppress(RequestError):  # the goal decides whether it needs a response
             fresh.run(log_in(fresh.client))
-        require_goal(Survey(session=session, output=output, cluster=fresh, members=fresh.probe_if_up()))
+        require_goal(FinalState(session=session, output=output, cluster=fresh, members=fresh.probe_if_up()))
 
 
-def _require_service(survey: Survey, intent: Intent) -> None:
+def _require_service(survey: FinalState, intent: Intent) -> None:
     cluster, output, hosts = survey.cluster, survey.output, survey.baseline.hosts
     healthy = [member for member in survey.members if member.is_healthy]
     cluster.follow([member.endpoint for member in healthy if not member.member.isLearner])

@@ -31,7 +31,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
 from balsad.balsadm.operations.engine.joining import free_replayed_history
 from balsad.balsadm.operations.engine.observation import await_healthy
@@ -186,7 +186,7 @@ class AddGoal(Goal[AddPlan]):
     name: str
     address: str
 
-    def require(self, survey: Survey, plan: AddPlan | None) -> None:
+    def require(self, survey: FinalState, plan: AddPlan | None) -> None:
         member = survey.healthy(self.name)
         if member.member.isLearner:
             raise Problem("goal-member-missing", member=self.name)
@@ -329,7 +329,7 @@ class AddMember(MembershipChange[AddPlan]):
     def _require_release(self) -> None:
         """A learner with another release can still be removed without a trace."""
         runtime, members = self.runtime, self.cluster.probe()
-        survey = Survey(
+        survey = FinalState(
             session=runtime.session,
             output=runtime.output,
             cluster=self.cluster,

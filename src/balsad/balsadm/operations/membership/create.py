@@ -32,7 +32,7 @@ from balsad.balsadm.hosts.model.settings import variable_name
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs.issuing import CA_DAYS_MIN, LEAF_DAYS_MIN, Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
@@ -158,7 +158,7 @@ class CreateGoal(Goal[CreatePlan]):
     name: str
     members: tuple[str, ...]
 
-    def require(self, survey: Survey, plan: CreatePlan | None) -> None:
+    def require(self, survey: FinalState, plan: CreatePlan | None) -> None:
         cluster_id = f"{survey.selected(self.members)[0].cluster_id:x}"
         known = config.load(os.environ).clusters.get(self.name)
         if known is None or known.text("id") != cluster_id:

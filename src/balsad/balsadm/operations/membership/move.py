@@ -18,6 +18,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -29,7 +30,7 @@ from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.gate import Disruption, probe_after_election, require_healthy
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import BACKUP, announce, transfer_leadership
@@ -136,7 +137,7 @@ def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> No
     """An unhealthy member may move if the others have a quorum without it. Otherwise all must be healthy."""
     if member.is_healthy or not member.member.name or member.member.isLearner:
         require_healthy([member, *others], "membership-unhealthy")
-    elif 2 * len(working_endpoints(others)) <= 1 + sum(not other.member.isLearner for other in others):
+    elif len(working_endpoints(others)) < quorum_of(1 + sum(not other.member.isLearner for other in others)):
         raise Problem("move-no-quorum", code=REFUSED, name=member.name)
 
 
@@ -172,7 +173,7 @@ class MoveGoal(Goal[MovePlan]):
     """Its name or its ID."""
     address: str
 
-    def require(self, survey: Survey, plan: MovePlan | None) -> None:
+    def require(self, survey: FinalState, plan: MovePlan | None) -> None:
         member = survey.healthy(select_member(survey.members, self.member).name)
         process = supervisor_of(survey.host_of(member)).running()
         for urls in (member.member.peerURLs, process.peer_urls if process else ()):

@@ -23,7 +23,7 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -63,7 +63,7 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     if is_gone and member.is_alive:
         problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
         raise problem.suggest(command_line("balsadm", "member", "remove", name))
-    if not member.member.name:
+    if not member.member.clientURLs:
         _refuse_forgotten(session, output, member)
     gate.report_finalizing(output, connect(session), member, others)
     host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
@@ -85,7 +85,7 @@ def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberSta
         if copy.is_missed and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
     recorded = (known for record in session.recorded for known in record.members if known.client_urls)
-    if name := next((known.name for known in recorded if known.id == member.name), ""):
+    if name := next((known.name for known in recorded if known.id == f"{member.member.ID:x}"), ""):
         output.say("loss.unexamined", members=name)
 
 
@@ -128,7 +128,7 @@ class RemoveGoal(Goal[RemovePlan]):
     member: str
     """Its name or its ID."""
 
-    def require(self, survey: Survey, plan: RemovePlan | None) -> None:
+    def require(self, survey: FinalState, plan: RemovePlan | None) -> None:
         if not survey.members:
             raise Problem("goal-unobserved")
         if any(self.member in (member.member.name, f"{member.member.ID:x}") for member in survey.members):

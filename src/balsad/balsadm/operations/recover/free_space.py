@@ -26,10 +26,10 @@ from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandon
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
-from balsad.balsadm.operations.engine.steps import Facts, Operation, Outcome, Step, StepState
+from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.recover.defrag_space import require_room
 from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.texts import Note
@@ -102,7 +102,7 @@ class SpaceGoal(Goal[SpacePlan]):
 
     keeps_history: bool = False
 
-    def require(self, survey: Survey, plan: SpacePlan | None) -> None:
+    def require(self, survey: FinalState, plan: SpacePlan | None) -> None:
         assert plan is not None
         for member in survey.members:
             is_voter = not member.member.isLearner and f"{member.member.ID:x}" in survey.baseline.healthy
@@ -159,7 +159,7 @@ class FreeSpace(Operation[SpacePlan]):
 
     def outcome(self) -> Outcome:
         plan = self.plan
-        places: Facts = {
+        places: JournalFacts = {
             "name": self.journal.cluster,
             "path": plan.backup,
             "before": humanize_bytes(plan.size_before),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
@@ -37,7 +37,7 @@ class LeaderGoal(Goal[LeaderPlan]):
 
     member: str
 
-    def require(self, survey: Survey, plan: LeaderPlan | None) -> None:
+    def require(self, survey: FinalState, plan: LeaderPlan | None) -> None:
         if survey.cluster.leader().name == self.member:
             raise Problem("goal-still-leader", member=self.member)
 

@@ -54,7 +54,7 @@ from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, 
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.histories import Verdict, has_same_history
 from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
-from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_samples
+from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
 from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.texts import Note
@@ -142,6 +142,8 @@ def make_data(
         verify_source(snapshot, name)
     with open_view(snapshot) as original:
         mark = read_mark(original, is_partial=is_partial, salvaged_from=salvaged_from)
+        if not plan.source:
+            mark = with_earlier_members(mark, original, plan.hosts)
         plan = replace(plan, source_mark=mark, source_digest="")
         plan = replace(plan, former_version=max(plan.former_version, cluster_series(original), key=series_of))
     plan = replace(plan, data_version=storage_version(snapshot))

@@ -14,6 +14,8 @@ from datetime import date
 from functools import cached_property
 from typing import Any
 
+from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -48,6 +50,7 @@ from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.member_hosts import has_data, report_data_dir
 from balsad.balsadm.survey.roster import Roster, take_roster
+from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
@@ -94,7 +97,7 @@ class RebuildPlanner:
             versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
             self._first = plan = replace(plan, former_version=max(versions, key=series_of))
             self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
-            if 2 * len(plan.gone) > len(self._found.members) or self._unlisted_majority(plan.hosts):
+            if len(plan.gone) >= quorum_of(len(self._found.members)) or self._unlisted_majority(plan.hosts):
                 self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
             return plan
         if self.request.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
@@ -140,6 +143,7 @@ class RebuildPlanner:
         intact = show_logs(self.session, self.output, request.source, survivors, chosen)
         if not request.source and not request.members.members:
             search.refuse_newer_elsewhere(chosen, plan.hosts, [*self.session.recorded, known])
+        self._mention_newer_backups(chosen.name, chosen.revision)
         voters = [member.name for member in self._old_voters()]
         has_majority = len(set(intact).intersection(voters)) >= quorum_of(max(len(voters), len(chosen.voters)))
         if request.needs_outage and has_majority and not plan.relocation.changes:
@@ -153,6 +157,13 @@ class RebuildPlanner:
             return plan  # its files are changing
         plan = with_applied_log(plan, self.journal.directory, search.tails[chosen.name])
         return self._make_data(plan, self.journal.path(SNAPSHOT), chosen.name, is_salvaged=True)
+
+    def _mention_newer_backups(self, member: str, revision: int) -> None:
+        if self.request.needs_outage and self.session.connection.cluster is not None:
+            with suppress(Problem):  # `reached_revision` has reported it
+                if 0 < revision < (saved := stored_revision(BackupSettings(self.session, {}))):
+                    remedy = RestoreCopy("latest", tuple(self.request.gone)).line
+                    self.output.find("backups-have-more", about=member, remedy=remedy, revision=revision, saved=saved)
 
     def from_damaged_data(self) -> ClusterPlan:
         known = self.find_members()
@@ -282,7 +293,7 @@ class RebuildPlanner:
         voters = self._old_voters()
         stopped = {url for host in hosts for url in (*host.peer_urls, *host.client_urls)}
         unlisted = [member for member in voters if stopped.isdisjoint((*member.peer_urls, *member.client_urls))]
-        return unlisted if 2 * len(unlisted) > len(voters) else []
+        return unlisted if len(unlisted) >= quorum_of(len(voters)) else []
 
     def _names(self) -> ClusterNames:
         members = [member for member in self._found.members if member.name not in self.request.gone]
@@ -361,7 +372,7 @@ def _may_elect(cluster: ClusterClient) -> bool:
     responses += cluster.memberships([url for url in urls if url not in cluster.client.endpoints])
     responding = {response.told_by for response in responses}
     voters = ([member.id for member in response.members if not member.is_learner] for response in responses)
-    return any(2 * len(responding.intersection(ids)) > len(ids) for ids in voters)
+    return any(len(responding.intersection(ids)) >= quorum_of(len(ids)) for ids in voters)
 
 
 def _restarted_empty(session: ClusterSession, cluster: ClusterClient, responses: Sequence[Membership]) -> list[str]:

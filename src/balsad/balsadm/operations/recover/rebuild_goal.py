@@ -12,7 +12,7 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.release import series_of
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, file_digest, have_hash_of_file, read_digest
 from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.output.progress import stage
@@ -29,7 +29,7 @@ class RebuildGoal(Goal["ClusterPlan"]):
     """The members of --only, or else of --members; empty for all."""
     gone: tuple[str, ...] = ()
 
-    def require(self, survey: Survey, plan: ClusterPlan | None) -> None:
+    def require(self, survey: FinalState, plan: ClusterPlan | None) -> None:
         assert plan is not None
         members, wanted = survey.selected(()), set(self.wanted) - set(self.gone)
         for name in wanted:
@@ -50,7 +50,7 @@ class RebuildGoal(Goal["ClusterPlan"]):
                 survey.require_retired(host)
 
 
-def _require_source(survey: Survey, members: Sequence[MemberStatus], plan: ClusterPlan) -> None:
+def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: ClusterPlan) -> None:
     """Clients may have written since the start, so the keys are compared at the cluster's first revision."""
     cluster, path = survey.cluster, os.path.join(survey.directory, NEW_DB)
     leader = cluster.leader()
@@ -71,7 +71,7 @@ def _require_source(survey: Survey, members: Sequence[MemberStatus], plan: Clust
         check_same_keys(cluster, *followers)
 
 
-def _require_digest(survey: Survey, member: MemberStatus, revision: int, expected: str) -> None:
+def _require_digest(survey: FinalState, member: MemberStatus, revision: int, expected: str) -> None:
     assert member.status is not None
     try:
         with stage("progress.member-keys", member.status.dbSizeInUse) as advance:

@@ -32,7 +32,7 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.data_gate import Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -129,7 +129,7 @@ class MemberGoal(Goal[MemberPlan]):
     peer_url: str = ""
     script_dir: str = ""
 
-    def require(self, survey: Survey, plan: MemberPlan | None) -> None:
+    def require(self, survey: FinalState, plan: MemberPlan | None) -> None:
         assert plan is not None
         old = next((old for old in survey.baseline.members if self.member in (old.name, old.id)), None)
         name = self.member if old is None else old.name

@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.observation import require_applied
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
@@ -135,7 +135,7 @@ class RestartGoal(Goal[RestartPlan]):
     """Empty for all members."""
     settings: Mapping[str, str | None] = field(default_factory=dict)
 
-    def require(self, survey: Survey, plan: RestartPlan | None) -> None:
+    def require(self, survey: FinalState, plan: RestartPlan | None) -> None:
         for member in survey.selected(self.names):
             survey.require_restarted(member)
             require_applied(MemberChange(host=survey.host_of(member), settings=self.settings), member)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.inspection import running_release
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
-from balsad.balsadm.operations.engine.goal import Goal, Survey
+from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan
 from balsad.balsadm.operations.upgrade.records import Record
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember
@@ -35,7 +35,7 @@ class UpgradeGoal(Goal[UpgradePlan]):
         untouched = tuple(name for name, version in versions.items() if series_of(version) >= release.series)
         return cls(action=Action.ROLLBACK, names=tuple(names), release=release, previous=previous, untouched=untouched)
 
-    def require(self, survey: Survey, plan: UpgradePlan | None) -> None:
+    def require(self, survey: FinalState, plan: UpgradePlan | None) -> None:
         everyone = survey_releases(survey.session, survey.cluster)
         members = [member for member in everyone if not self.names or member.name in self.names]
         if self.action == Action.ROLLBACK:

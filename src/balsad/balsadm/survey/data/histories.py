@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from enum import StrEnum
 
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.data.positions import DataPosition
 
 
@@ -67,4 +68,4 @@ def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition])
     # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
     intact = (log for log in positions if log.has_log and (log.term > 1 or log.term == newest.term))
     examined = {f"{log.member_id:x}" for log in intact if has_same_history(newest, log)}
-    return bool(newest.voters) and 2 * len(newest.voters - examined) <= len(newest.voters)
+    return bool(newest.voters) and len(newest.voters - examined) < quorum_of(len(newest.voters))

@@ -25,6 +25,7 @@ KeptSnapshot: a backup, a snapshot file or salvaged data
 
     the member                                          history
     its files were salvaged whole, and are unchanged    SAME, and it loses nothing
+    is behind it, and unchanged since it was sampled    by the samples; UNKNOWN if only its log has some writes
     has not reached the snapshot's revision             DIFFERENT
     the snapshot has no revisions                       SAME with a common member ID, else DIFFERENT
     only reports its position                           UNKNOWN
@@ -180,6 +181,8 @@ class SnapshotMark:
     salvaged_from: str = ""
     """The fingerprint of the files that it was salvaged from."""
     state: StateMark = field(default_factory=StateMark)
+    earlier: tuple[tuple[str, str], ...] = ()
+    """The `write_mark` and `Verdict` of each member that was behind it, and had sampled writes that it has too."""
 
     @property
     def last_row_revision(self) -> int:
@@ -189,6 +192,11 @@ class SnapshotMark:
         """Whether it was salvaged without a loss from the files as they are now."""
         is_origin = bool(self.salvaged_from) and self.salvaged_from == position.fingerprint
         return is_origin and not self.is_partial and position.db_revision <= self.revision
+
+
+def write_mark(position: DataPosition) -> str:
+    """It changes when the member accepts a write, but not in an election."""
+    return f"{position.name} {position.cluster_id:x} {position.last_write} {position.revision}"
 
 
 class LastRow(Enum):
@@ -248,10 +256,11 @@ class KeptSnapshot(Kept):
 
     def history(self, position: DataPosition) -> Verdict:
         own = next(verdict for other, verdict in self.verdicts if other == position)
+        sampled = {mark: Verdict(value) for mark, value in self.mark.earlier}.get(write_mark(position))
         if not position.has_log or (own is Verdict.DIFFERENT and position.db_revision >= self.mark.revision):
-            return own
+            return sampled or own
         found = {verdict for other, verdict in self.verdicts if other.has_log and has_same_history(other, position)}
-        found.add(own)
+        found.add(sampled or own)
         return next((verdict for verdict in (Verdict.SAME, Verdict.UNKNOWN) if verdict in found), Verdict.DIFFERENT)
 
     def lacks(self, position: DataPosition) -> Loss | None:
@@ -269,7 +278,10 @@ class KeptSnapshot(Kept):
         return self.history(position) is not Verdict.DIFFERENT and Verdict.UNKNOWN in self._compare_state(position)
 
     def _compare_state(self, position: DataPosition) -> tuple[Verdict, Verdict]:
-        """A member that is behind the snapshot's revision has nothing newer."""
+        """A member that is behind the snapshot's revision has nothing newer, except perhaps users and roles."""
+        if self.mark.state.auth_digest and position.state.auth_revision > self.mark.state.auth_revision:
+            if position.revision < self.mark.revision:
+                return compare_auth(self.mark, position), Verdict.SAME
         if position.revision < self.mark.revision or self.mark.has_all_of(position):
             return Verdict.SAME, Verdict.SAME
         return compare_auth(self.mark, position), compare_leases(self.mark, position)

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import cycle
 
-from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.auth_and_leases import read_state
-from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.histories import Verdict, combine
 from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
@@ -21,10 +22,11 @@ from balsad.balsadm.survey.data.kept_data import (
     LastRow,
     SnapshotMark,
     continues_snapshot,
+    write_mark,
 )
-from balsad.balsadm.survey.data.positions import DataPosition, stored_members
-from balsad.balsadm.survey.data.remote_db import read_db
-from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_member, read_sample
+from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_member, look_up_in_db, read_sample
 from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets
@@ -54,6 +56,19 @@ def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") 
         salvaged_from=salvaged_from,
         state=read_state(view).mark(),
     )
+
+
+def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberHost]) -> SnapshotMark:
+    """A member that is behind a snapshot lacks its last row. So its own writes are looked up while `view` is open."""
+    earlier = []
+    for host in hosts:
+        with suppress(Problem):  # the data gate reports a host or a file that cannot be read
+            if not 1 < (read_db(host, plausible_revision) or 0) < mark.revision:
+                continue
+            (position,) = read_positions([host])
+            if position.revision < mark.revision and combine(look_up_in_db(read_sample(host), view)) is Verdict.SAME:
+                earlier.append((write_mark(position), Verdict.SAME if position.has_exact_revision else Verdict.UNKNOWN))
+    return replace(mark, earlier=tuple(earlier))
 
 
 def examine_snapshot(

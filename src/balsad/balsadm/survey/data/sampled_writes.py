@@ -79,19 +79,19 @@ def compare_with_host(sample: Sample, host: MemberHost) -> Verdict:
 
 def look_up_on_host(sample: Sample, host: MemberHost) -> set[Verdict]:
     """The verdicts on the single writes. Raises Problem for an unreachable host."""
-    return _read_if_readable(host, lambda view: _look_up_in_db(sample, view)) or set()
+    return _read_if_readable(host, lambda view: look_up_in_db(sample, view)) or set()
 
 
 def compare_with_data_dir(sample: Sample, data_dir: str) -> Verdict:
     """The data dir is on this machine."""
     try:
         with open_view(DataDir(data_dir).db) as view:
-            return combine(_look_up_in_db(sample, view))
+            return combine(look_up_in_db(sample, view))
     except (OpsError, StorageError, ValueError, LookupError, TypeError):
         return Verdict.UNKNOWN
 
 
-def _look_up_in_db(sample: Sample, view: View) -> set[Verdict]:
+def look_up_in_db(sample: Sample, view: View) -> set[Verdict]:
     compacted, revision = compacted_revision(view), store_revision(view)
 
     def compare(row: bytes, put: KeyValue) -> Verdict:

@@ -50,6 +50,14 @@ def stopped_bystanders(case: Case) -> Iterator[Situation]:
         yield from (item for item in _start(case) if changed is not None and changed.isdisjoint(item.members))
 
 
+def expired_certificates(case: Case) -> Iterator[Situation]:
+    """An interrupted operation cannot finish while its members reject each other."""
+    facts = case.facts
+    if facts.repair is not None and facts.repair.admits_renewal and not facts.has_expired_ca:
+        if any(item.expires_at <= facts.now for item in facts.certificates):
+            yield from certificates(case)
+
+
 def open_operation(case: Case) -> Iterator[Situation]:
     assert case.facts.repair is not None
     if case.facts.repair.is_running:
@@ -78,13 +86,13 @@ def scaled_down(case: Case) -> Iterator[Situation]:
 
 def clones(case: Case) -> Iterator[Situation]:
     """A member that ran on another's data has published its own name and URL for that one, until that restarts."""
-    renamed = {member.id: member for member in case.facts.members if member.name == member.id and member.start}
+    by_id = {member.id: member for member in case.facts.members}
     for member in case.facts.members:
-        if (original := renamed.get(member.host.data_of)) and member.host.stop_command:
-            command, facts = f"{member.host.stop_command} && {original.start}", {"original": original.id}
-            yield Situation(
-                id=SituationId.CLONE, members=(member.name,), command=command, otherwise=RECOVER, facts=facts
-            )
+        original = by_id.get(member.host.data_of, member)
+        restart = original.start if original.name == original.id else ""
+        if original is not member and member.host.stop_command and (restart or member.host.is_running):
+            command = " && ".join(filter(None, (member.host.stop_command, restart)))
+            yield Situation(SituationId.CLONE, (member.name,), command, RECOVER, facts={"original": original.id})
 
 
 def changed_addresses(case: Case) -> Iterator[Situation]:

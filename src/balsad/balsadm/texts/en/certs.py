@@ -88,4 +88,5 @@ TEXTS: Final[dict[str, str]] = {
     "finding.ca-unused": "The CA {subject} in {about} is valid only until {date}, but has issued none of the listed certificates. If no other client uses it, remove it from the file.",
     "finding.ca-outdated": "{about} has not been restarted since its CA file was replaced. It still uses the CA that is valid only until {date}.",
     "certs.undone": "New connections failed with the new certificates, so the previous ones were restored on all hosts.",
+    "certs.still-down": "Too few members run for a quorum, so the cluster does not serve yet. To continue: balsadm recover",
 }

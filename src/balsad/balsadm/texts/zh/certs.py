@@ -88,4 +88,5 @@ TEXTS: Final[dict[str, str]] = {
     "finding.ca-unused": "{about} 中的 CA {subject} 有效期截至 {date}，但列出的证书都不是它签发的。如果没有其他客户端使用它，请将其从文件中删除。",
     "finding.ca-outdated": "{about} 在 CA 文件被替换后尚未重启，仍在使用有效期截至 {date} 的旧 CA。",
     "certs.undone": "使用新证书无法建立新连接，已在所有主机上恢复原证书。",
+    "certs.still-down": "运行中的成员不足以形成多数派，因此集群尚未提供服务。要继续：balsadm recover",
 }

@@ -1,0 +1,275 @@
+"""`balsadm recover` on thread hosts: scenes that must stay quiet, copies that it must find, and each of its actions.
+
+A scene declares the actions that it leads to. Their real planners run, and must accept them.
+"""
+
+import logging
+import os
+import shlex
+import shutil
+import sys
+import time
+import traceback
+from pathlib import Path
+from random import Random
+
+from balsad.balsadm.survey.table import actions
+from tests.kit.random_operator.botched import BotchedRepair
+from tests.kit.random_operator.command import KILLED, Kill, preload
+from tests.kit.random_operator.operator import RandomOperator
+from tests.kit.random_operator.oracle import encode
+from tests.kit.random_operator.thread_hosts import prepare_sandbox, thread_site
+
+SCENES = {}
+MEMBER = "/srv/data/member"
+SNAPSHOT = "/srv/saved/nightly/etcd.db"
+
+
+def scene(*action_types, size=1, has_tls=False):
+    def declare(play):
+        SCENES[play.__name__] = (play, action_types, size, has_tls)
+        return play
+
+    return declare
+
+
+class Stage:
+    def __init__(self, site):
+        self.operator = RandomOperator(site, Random(0))
+        self.oracle = self.operator.oracle
+        self.operator.await_health()
+        self._botched = BotchedRepair(self.operator)
+        self.hosts = self._botched.hosts = [site.hosts[name] for name in self.oracle.names()]
+        path = Path(site.workstation.directory, "clusters.toml")
+        for spare in site.hosts.keys() - set(self.oracle.names()):
+            path.write_text(path.read_text().replace(f'[clusters.prod.hosts.{spare}]\nssh = "{spare}"\n', ""))
+        self.write("first")
+
+    def write(self, key, count=3):
+        serving = self._botched.serving()
+        for number in range(count):
+            self.oracle.call(serving[0], "kv/put", key=encode(key), value=encode(str(number)))
+        assert all(self.has(key, address) for address in serving)
+
+    def has(self, key, address=""):
+        return "kvs" in self.oracle.call(address or self.hosts[0].address, "kv/range", key=encode(key))
+
+    def run(self, line, code=0, on_event=None):
+        operator = self.operator
+        result = operator.invoke(operator.workstation, shlex.split(line), on_event or operator.control_member)
+        assert result.code == code, result.log
+        return result.output
+
+    def recover(self, flags="", *, steps):
+        """`steps` are the first two words of each command; a start and a recorded choice have none."""
+        result = self.run(f"recover --yes {flags}")["result"]
+        assert [" ".join(step["command"].split()[1:3]) for step in result["steps"]] == steps
+
+    def stops_at(self, situation, code):
+        output = self.run("recover --yes", code)
+        assert output["result"]["situation"] == situation
+        return output["next"][0].removeprefix("balsadm ")
+
+    def save_from_cron(self, host):
+        host.path(SNAPSHOT).parent.mkdir(parents=True)
+        host.path(SNAPSHOT).write_bytes(self.oracle.snapshot())
+        host.write("/srv/job.sh", "touch /srv/has-run\nDIR=/srv/saved/nightly\netcdctl snapshot save $DIR/etcd.db\n")
+        host.write("/etc/cron.d/nightly", "0 3 * * * root /srv/job.sh\n")
+
+    def back_up(self):
+        path = Path(self.operator.workstation.directory, "clusters.toml")
+        path.with_name("target").mkdir()
+        path.write_text(f'{path.read_text()}[clusters.prod.backup]\ntarget = "{path.with_name("target")}"\n')
+        self.run("backup run")
+
+
+@scene(size=3)
+def quiet(stage):
+    """Old copies of this cluster, an unreadable file, a neighbour, and a member that was removed on purpose."""
+    first, _, removed = stage.hosts
+    stage.save_from_cron(first)
+    first.path(SNAPSHOT).with_name("etcd-broken.db").write_bytes(os.urandom(8224))
+    first.stop()
+    shutil.copytree(first.path(MEMBER), first.path(f"{MEMBER}.old"))
+    first.start()
+    peer_url = f"http://{first.address}:2382"
+    first.install_neighbour(f"http://{first.address}:2381", peer_url, {"initial-cluster": f"m1={peer_url}"})
+    stage.write("second")
+    removed.kill()
+    stage.write("third")
+    (listed,) = (member for member in stage.oracle.members([first.address]) if member["name"] == removed.name)
+    stage.oracle.call(first.address, "cluster/member/remove", ID=listed["ID"])
+    stage.recover(steps=[])
+    removed.power_off()
+    revision = stage.oracle.call(first.address, "kv/range", key=encode("first"))["header"]["revision"]
+    stage.oracle.call(first.address, "kv/compaction", revision=revision)
+    stage.recover(steps=[])
+    assert not first.exists("/srv/has-run")
+
+
+@scene(actions.RestoreCopy)
+def emptied(stage):
+    """New writes pass the snapshot's revision. Afterwards, what the restore has replaced raises no alarm."""
+    (host,) = stage.hosts
+    stage.save_from_cron(host)
+    host.erase_data()
+    assert stage.stops_at("found-copy", 3) == f"recover --from m1:{SNAPSHOT}"
+    host.start()
+    stage.write("new", 30)
+    stage.stops_at("writes-elsewhere", 1)
+    stage.run(f"recover --yes --from m1:{SNAPSHOT}")
+    assert stage.has("first")
+
+
+@scene(actions.KeepCurrent)
+def emptied_on_purpose(stage):
+    (host,) = stage.hosts
+    stage.back_up()
+    host.kill()
+    host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
+    host.start()
+    stage.write("new", 30)
+    copies = stage.run("recover --yes", 1)["result"]["copies"]
+    assert {copy["name"] for copy in copies} == {"m1", "latest", f"m1:{MEMBER}.old"}
+    stage.recover("--from m1", steps=[""])
+    stage.recover(steps=[])
+
+
+@scene(actions.UnsetForce, actions.Reset, size=3)
+def forced_on_a_stale_member(stage):
+    stale, *others = stage.hosts
+    stale.stop()
+    stage.write("late")
+    for host in others:
+        host.kill()
+    stale.write(stale.settings_path, f"{stale.read(stale.settings_path)}\nETCD_FORCE_NEW_CLUSTER=true\n")
+    stale.start()
+    stage.write("new", 1)
+    assert stage.stops_at("two-histories", 3) == "recover --from m2"
+    stage.recover("--from m2", steps=["restart m1", "recover reset"])
+    assert all(stage.has("late", host.address) for host in stage.hosts)
+
+
+@scene(size=3)
+def newer_backup(stage):
+    stale, *others = stage.hosts
+    stale.stop()
+    stage.write("late")
+    stage.back_up()
+    for host in others:
+        host.erase_data()
+    (step,) = stage.run("recover --dry-run")["result"]["steps"]
+    assert (step["command"], step["result"]["lost_writes"]["members"]) == ("balsadm restore latest", [])
+    assert "backups-have-more" in [finding["id"] for finding in stage.run("recover quorum --dry-run")["findings"]]
+
+
+@scene(size=3)
+def all_damaged(stage):
+    stale, *others = stage.hosts
+    stale.stop()
+    os.truncate(stale.path(f"{MEMBER}/snap/db"), 12288)
+    stage.write("late")
+    for host in others:
+        host.stop()
+        shutil.rmtree(host.path(f"{MEMBER}/wal"))
+    (step,) = stage.run("recover --dry-run")["result"]["steps"]
+    assert step["command"] == "balsadm recover data --from m2"
+
+
+@scene(actions.RenewCertificates, actions.SalvageData, has_tls=True)
+def damaged_and_expired(stage):
+    """The salvage loses nothing, so --yes is enough."""
+    (host,) = stage.hosts
+    host.kill()
+    os.truncate(host.path(f"{MEMBER}/snap/db"), 12288)
+    host.issue_certificate(days=-1)
+    stage.recover(steps=["certs renew", "recover data"])
+    assert stage.has("first")
+
+
+@scene(actions.Resume, actions.Abandon, has_tls=True)
+def expired_during_a_rebuild(stage):
+    def kill_after_start(kind, subject):
+        result = stage.operator.control_member(kind, subject)
+        if kind == "start":
+            raise Kill
+        return result
+
+    (host,) = stage.hosts
+    stage.run("recover reset --yes", KILLED, kill_after_start)
+    host.kill()
+    stage.recover("--gone m1 --dry-run", steps=["recover abandon"])
+    host.issue_certificate(days=-1)
+    host.start()
+    stage.recover(steps=["certs renew", "recover resume"])
+
+
+@scene(actions.RecoverQuorum)
+def mistyped_member(stage):
+    (host,) = stage.hosts
+    stage.oracle.call(host.address, "cluster/member/add", peerURLs=[f"http://{host.address}:2830"])
+    host.stop()
+    host.start()
+    stage.run(f"{stage.stops_at('unstarted-voters', 3)} --yes")
+    assert stage.has("first")
+
+
+@scene(actions.RecoverMember, size=3)
+def majority_restarted_empty(stage):
+    *emptied_hosts, holder = stage.hosts
+    holder.stop()
+    for host in emptied_hosts:
+        host.erase_data()
+    for host in emptied_hosts:
+        host.start()
+    stage.write("new", 30)
+    (listed,) = (member for member in stage.oracle.members([stage.hosts[0].address]) if "clientURLs" not in member)
+    refusal = stage.run(f"member remove {int(listed['ID']):x} --gone --yes", 3)
+    assert refusal["findings"][0]["id"] == "remove-has-writes"
+    assert stage.stops_at("two-histories", 3) == "recover --from m3"
+    stage.recover("--from m1 --dry-run", steps=["recover member"])
+
+
+@scene(actions.StartMembers, actions.MoveToAddress, actions.RemoveLost, actions.AddOnHost, size=3)
+def moved_and_lost_host(stage):
+    host = stage.hosts[-1]
+    host.stop()
+    stage.write("second")
+    assert stage.run("recover --dry-run")["result"]["situation"] == "stopped"
+    host.boot_with_other_address()
+    stage.recover(f"--address m3={host.other_address} --dry-run", steps=["member move"])
+    host.power_off()
+    stage.recover(f"--gone m3 --address m3={stage.operator.hosts['m4'].address}", steps=["member remove", "member add"])
+
+
+@scene(actions.RecoverSpace)
+def deleted_files_and_full_disk(stage):
+    (host,) = stage.hosts
+    host.set_disk_full(True)
+    stage.stops_at("disk-full", 3)
+    host.set_disk_full(False)
+    host.path(f"{MEMBER}/snap/db").unlink()
+    stage.recover("--dry-run", steps=["recover space"])
+
+
+def main():
+    directory, failed = Path(sys.argv[2]), []
+    logging.disable()  # the members' logs
+    preload()
+    prepare_sandbox(directory)
+    for name in sys.argv[1].split("+"):
+        play, _, size, has_tls = SCENES[name]
+        (directory / name).mkdir()
+        began = time.time()
+        try:
+            with thread_site(directory / name, Random(0), size, "3.6", has_tls) as site:
+                play(Stage(site))
+        except Exception:
+            print(traceback.format_exc(-3))
+            failed.append(name)
+        print(f"scene {name}: {'failed' if name in failed else 'passed'} ({time.time() - began:.1f} s)", flush=True)
+    return f"failed: {failed}" if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
