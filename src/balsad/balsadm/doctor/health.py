@@ -36,6 +36,7 @@ from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
 from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
+from balsad.balsadm.survey.evidence import DataState
 from balsad.balsadm.survey.facts import Facts, address, members_of
 from balsad.client.client import Client
 
@@ -130,7 +131,10 @@ def gather(
         if USERS in wanted:
             gatherer.users()
         if HASHES in wanted:
-            gatherer.hashes(if_large="" if "hash-differs" in ids else sources.output.text("doctor.too-large"))
+            # `recover` compares them once it has replaced the lost data.
+            awaits_repair = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
+            is_wanted = "hash-differs" in ids and not ("member-down" in ids and facts.has_quorum and awaits_repair)
+            gatherer.hashes(if_large="" if is_wanted else sources.output.text("doctor.too-large"))
     if BACKUPS in wanted and (facts.members or connection.cluster is not None):
         try:
             _gather_backups(sources, gatherer)

@@ -14,7 +14,7 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 
 ROOT = Path(balsad.balsadm.__file__).parent
 HOSTS = "balsad.balsadm.hosts"
-ABOVE = ("operations", "doctor", "guard", "performance", "invocation", "ui", "cli")
+ABOVE = ("operations", "survey", "doctor", "guard", "performance", "invocation", "ui", "cli")
 SHELL_MODULES = tuple(f"{HOSTS}.transport.{name}" for name in ("script", "probe", "connection", "pods"))
 KIND_FIELDS = {"manifest", "pod", "container", "container_id", "unit", "has_openrc", "has_systemd"}
 HOST_VALUE = re.compile(r"(?i)(host|model|server|process|running|next_start|survey)$")

@@ -13,7 +13,7 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 def expired_at(member: Installation) -> float | None:
     """The earliest expiry in the past. A file that cannot be read is reported by the member's start."""
     server, times = member.server, []
-    if server is None or member.host.pod or member.installer.owns_files:
+    if server is None or member.installer.owns_files:
         return None
     for setting, urls in (("cert-file", server.endpoints), ("peer-cert-file", member.host.peer_urls)):
         if server.path(setting) and any(url.startswith("https") for url in urls):
@@ -21,6 +21,6 @@ def expired_at(member: Installation) -> float | None:
             from balsad.balsadm.operations.certs import inventory, pem
 
             with suppress(Problem, ValueError):
-                chain = inventory.read_certificates(machine_of(member.host), server.path(setting))
+                chain = inventory.read_certificates(machine_of(member.host).without_data(), server.path(setting))
                 times += [pem.expiry(leaf).timestamp() for leaf in chain[:1]]
     return min((expiry for expiry in times if expiry <= time.time()), default=None)

@@ -16,6 +16,7 @@ from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, addresses_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.relations import before_restart
 from balsad.balsadm.survey.facts import Facts
 from balsad.client.client import Client
 from balsad.errors import RequestError
@@ -38,17 +39,17 @@ def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[tuple[D
                 name=f"timeline:{stored.label}" if later else "latest",
                 revision=point.revision,
                 written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
-                relation=_recorded_relation(point.revision, later[0]) if later else Relation.CONTAINED,
+                relation=_recorded_relation(point.revision, later[0], facts.now) if later else Relation.CONTAINED,
                 path=archive.target.url,
                 timeline=stored.label,
             )
             yield copy, newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
 
 
-def _recorded_relation(revision: int, successor: StoredTimeline) -> Relation:
+def _recorded_relation(revision: int, successor: StoredTimeline, now: float) -> Relation:
     timeline = successor.timeline
     if revision > 1 and timeline.is_emptied:
-        return Relation.PREDECESSOR
+        return before_restart(now - timeline.started_ms / 1000)
     is_cut = timeline.has_diverged and 0 < (timeline.fork_revision or timeline.start_revision) < revision
     return Relation.DIVERGED if is_cut else Relation.CONTAINED
 

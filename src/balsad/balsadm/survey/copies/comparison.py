@@ -237,6 +237,7 @@ class _Comparison:
         began_at = min((listing.began_at for name, listing in listings.items() if name in names), default=0.0)
         return CurrentData(
             revision=own.revision,
+            now=self.facts.now,
             began_at=began_at,
             is_rebuilt=any(reading.is_from_repair(file) for found in listings.values() for file in found.directories),
             declined_until=declined_until(own, began_at),

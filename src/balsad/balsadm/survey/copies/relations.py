@@ -5,7 +5,7 @@ if one of its sampled writes differs from the current data, and none agrees. The
 
     the copy                                                                relation
     is a member's, which has served and is listed as never started          PREDECESSOR
-    is apart, and was written before the current data began                 PREDECESSOR
+    is apart, and was written before the current data began                 PREDECESSOR; after a week, DIVERGED
     is apart, was written after that, and belongs to no server              FOREIGN
     has a sampled write that differs                                        DIVERGED
     has applied a revision that the current data cannot reach               AHEAD
@@ -17,17 +17,22 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.data.histories import Verdict
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
 
+_ESTABLISHED_S: Final = 7 * 86400
+"""A cluster that has served for this long is not put behind the data of an earlier installation."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CurrentData:
     revision: int
     """It was read after the copies, so no copy of its history is ahead of it."""
+    now: float
     began_at: float = 0.0
     """When its oldest member was created or restored; 0 if that is unknown."""
     is_rebuilt: bool = False
@@ -51,7 +56,7 @@ def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Rela
         return Relation.PREDECESSOR
     if differs and Verdict.SAME not in evidence.samples and current.began_at and copy.written_at:
         if int(copy.written_at) <= current.began_at:
-            return Relation.PREDECESSOR
+            return before_restart(current.now - current.began_at)
         if copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY):
             return Relation.FOREIGN
     if differs:
@@ -59,6 +64,11 @@ def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Rela
     if evidence.applied > current.revision:
         return Relation.AHEAD
     return Relation.DIVERGED if evidence.has_other_entries else Relation.CONTAINED
+
+
+def before_restart(age_s: float) -> Relation:
+    """Of the data that a cluster had until it started from nothing, this long ago."""
+    return Relation.PREDECESSOR if age_s < _ESTABLISHED_S else Relation.DIVERGED
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:

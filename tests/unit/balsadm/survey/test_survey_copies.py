@@ -1,0 +1,74 @@
+"""How a copy relates to the current data, which files are read, and the record of the operator's choice."""
+
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
+from balsad.balsadm.survey.copies.choices import declined_until
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
+from balsad.balsadm.survey.copies.relations import CopyEvidence, CurrentData, is_declined, relate, unapplied_writes
+from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
+
+SAME, DIFFERENT, UNKNOWN = Verdict.SAME, Verdict.DIFFERENT, Verdict.UNKNOWN
+CURRENT = CurrentData(revision=100, now=3000, began_at=2000)
+OLD = DataCopy(kind=CopyKind.SNAPSHOT, name="/old.db", revision=50, written_at=1000)
+
+
+@pytest.mark.parametrize(
+    ("copy", "samples", "current", "relation"),
+    [
+        (OLD, {SAME, UNKNOWN}, CURRENT, Relation.CONTAINED),
+        (OLD, {UNKNOWN}, CURRENT, Relation.CONTAINED),
+        (replace(OLD, revision=101), {SAME}, CURRENT, Relation.AHEAD),
+        (OLD, {SAME, DIFFERENT}, CURRENT, Relation.DIVERGED),
+        (OLD, {DIFFERENT}, CURRENT, Relation.PREDECESSOR),
+        (OLD, {DIFFERENT}, replace(CURRENT, now=1e8), Relation.DIVERGED),
+        (OLD, {DIFFERENT}, replace(CURRENT, began_at=0), Relation.DIVERGED),
+        (replace(OLD, written_at=2500), {DIFFERENT}, CURRENT, Relation.FOREIGN),
+        (replace(OLD, written_at=2500, kind=CopyKind.MEMBER), {DIFFERENT}, CURRENT, Relation.DIVERGED),
+    ],
+)
+def test_a_copy_is_related_by_its_content(copy, samples, current, relation):
+    assert relate(copy, CopyEvidence(applied=copy.revision, samples=samples), current) is relation
+
+
+def test_a_raised_revision_explains_an_old_directory_only_after_a_repair_by_balsadm():
+    raised, directory = replace(CURRENT, revision=REVISIONS_AHEAD + 20), replace(OLD, kind=CopyKind.DIRECTORY)
+
+    assert is_declined(OLD, raised)
+    assert not is_declined(directory, raised)
+    assert is_declined(directory, replace(raised, is_rebuilt=True))
+
+
+def test_an_entry_above_the_commit_index_counts_only_if_a_quorum_has_it():
+    members = tuple(KnownMember(name=id, id=id) for id in "123")
+    log = DataPosition(name="1", member_id=1, members=members, commit=5, writes=(5, 6, 7), checksums={5: 1, 6: 2, 7: 3})
+
+    assert unapplied_writes(log, [log]) == [5]
+    assert unapplied_writes(log, [log, replace(log, member_id=2, checksums={5: 1, 6: 2})]) == [5, 6]
+
+
+def test_the_last_snapshot_before_a_loss_is_read_however_many_follow_it():
+    files = tuple(StoredFile(f"/backup/{time}.db", time, 20512) for time in range(9000, 0, -1))
+
+    assert [file.written_at for file in worth_reading(HostListing(40, (), files))] == [9000, 8999, 40, 39]
+
+
+def test_only_balsadms_own_stamp_marks_a_directory_as_confirmed():
+    assert is_from_repair(StoredFile("/data/member.20261218-151200_042a1b2c", 0, 0))
+    assert not is_from_repair(StoredFile("/data/member.20261218-151200", 0, 0))
+
+
+def test_a_stored_choice_holds_until_the_cluster_is_emptied_or_restored(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
+    (tmp_path / "choices").mkdir()
+    (tmp_path / "choices/c1.json").write_text('{"format": 1, "at": 2500.5, "revision": 41, "until": 1000.0}')
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", cluster_id="c1", revision=50)
+
+    assert declined_until(current, began_at=2000) == 1000
+    assert declined_until(current, began_at=2600) == 0
+    assert declined_until(replace(current, revision=40), began_at=2000) == 0
