@@ -221,7 +221,7 @@ def _as_listed(member: KnownMember, substitute_id: int, endpoints: Sequence[str]
         ID=int(member.id, 16) if member.id else substitute_id,
         name=member.name,
         peerURLs=list(member.peer_urls),
-        clientURLs=list(member.client_urls) or (on_its_host if len(on_its_host) == 1 else []),
+        clientURLs=list(member.client_urls) or (on_its_host if member.name and len(on_its_host) == 1 else []),
         isLearner=member.is_learner,
     )
 

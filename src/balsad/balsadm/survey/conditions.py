@@ -60,6 +60,8 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.ZOMBIE
     if member.name in answers.gone and not member.is_alive:
         return Condition.ABSENT
+    if health is Health.UNSTARTED and not facts.has_quorum:
+        return Condition.UNSTARTED  # whatever else keeps it from joining
     if host.obstacle is not None:
         return Condition.BLOCKED
     if host.addresses or has_new_address(member, answers):

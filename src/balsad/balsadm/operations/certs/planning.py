@@ -15,7 +15,6 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.files import exists
 from balsad.balsadm.hosts.host_script import file_stem
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
@@ -42,6 +41,7 @@ from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.positions import read_positions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -392,13 +392,14 @@ def _has_expired(inventory: Inventory, item: Replacement, now: datetime) -> bool
 
 
 def _has_crashed(inventory: Inventory, member: Installation) -> bool:
-    """Whether its service has failed. A member that was stopped on purpose, or has lost its data, is left alone."""
+    """Whether its service has failed. A member that was stopped on purpose, or lacks intact data, is left alone."""
     host = member.host
     if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost:
         return False
     if supervisor_of(host).retries_forever:
         return False
-    return exists(machine_of(host), f"{host.data_dir}/member/snap/db")
+    (position,) = read_positions([host])
+    return position.has_log and bool(position.db_revision) and not position.is_log_truncated
 
 
 def _plan_roll(

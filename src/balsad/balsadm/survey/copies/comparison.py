@@ -289,7 +289,7 @@ class _Comparison:
 
     def _measured(self, read: ReadCopy) -> DataCopy:
         if read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged and self._could_win(read.position):
-            self.search.sources.output.note("copy.salvages", name=read.copy.name)
+            self.search.sources.output.status("copy.salvages", name=read.copy.name)
             with self.search.skipping(read.copy.name):
                 return reading.salvaged(read)
         return read.copy

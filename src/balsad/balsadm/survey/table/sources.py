@@ -154,6 +154,8 @@ def needs_new_cluster(case: Case) -> bool:
 def unstarted_voters(case: Case) -> Iterator[Situation]:
     """A voter counts from the moment it is added. Without a quorum it can neither join nor be removed."""
     unstarted = case.having(Condition.UNSTARTED)
+    if any(copy.is_missed for copy in case.facts.copies):
+        return
     if unstarted and case.having(*INTACT) and not case.lost and not case.having(Condition.WITHOUT_DATA):
         situation = offered(
             RecoverQuorum(gone=_unreached(unstarted)), SituationId.UNSTARTED_VOTERS, *names_of(unstarted)
