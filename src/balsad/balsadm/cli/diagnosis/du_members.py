@@ -49,7 +49,8 @@ def report_sizes(context: Context, members: Sequence[MemberStatus]) -> None:
 def report_hosts(context: Context, members: Sequence[MemberStatus]) -> None:
     """The volumes, and the keys of the v2 API."""
     output, connection = context.output, context.session.connection
-    probes = {known.name: probe_of(known, connection, uses_ssh=True) for known in reachable_members(members)}
+    uses_ssh = connection.cluster is not None
+    probes = {known.name: probe_of(known, connection, uses_ssh=uses_ssh) for known in reachable_members(members)}
     results = dict(zip(probes, on_all(list(probes.values()), _read_volumes), strict=True))
     volumes = [(name, volume) for name, read in results.items() if isinstance(read, tuple) for volume in read]
     output.result["volumes"] = [

@@ -93,6 +93,12 @@ def test_the_plan_of_a_restore_has_its_origin_and_the_revision_to_exceed(tmp_pat
     assert (plan.origin, plan.reached) == (RestoreOrigin(backup="20261227T060547Z", revision=3), 2_000_000_010)
 
 
+def test_an_origin_keeps_the_options_of_its_target() -> None:
+    stored = '{"target": "s3://b/p", "target_options": ["addressing=virtual"], "backup": "", "revision": 3}'
+
+    assert of_plain(RestoreOrigin, json.loads(stored)).target_options == ("addressing=virtual",)
+
+
 def test_an_abandoned_journal_has_its_baseline_locks_and_command(tmp_path: Path) -> None:
     (tmp_path / FILE).write_bytes((Path(__file__).parent / "samples/abandoned.jsonl").read_bytes())
     journal = Journal(str(tmp_path)).read()
