@@ -11,7 +11,7 @@ from balsad.server.storage.wal.reader import EntryReader
 from balsad.sim.plan import plan_of
 from balsad.sim.report import report
 from balsad.sim.world import World
-from tests.kit.processes.variants import long_except
+from tests.kit.processes.variants import soak_except
 from tests.kit.tiers import sized
 
 SMALL = (
@@ -25,7 +25,7 @@ SMALL = (
 SEEDS = range(1, sized(5, full=201))
 
 
-@pytest.mark.parametrize("seed", long_except(1, SEEDS))
+@pytest.mark.parametrize("seed", soak_except(1, SEEDS))
 def test_all_invariants_hold(seed: int) -> None:
     world = World(seed, replace(plan_of(seed, members=3, seconds=15.0), settings=SMALL)).run()
 
@@ -33,7 +33,7 @@ def test_all_invariants_hold(seed: int) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("seed", range(1, sized(4, full=1001)))
+@pytest.mark.parametrize("seed", soak_except(1, range(1, sized(4, full=1001))))
 def test_all_invariants_hold_with_stalled_disks(seed: int) -> None:
     plan = replace(plan_of(seed, seconds=20.0), think_s=0.4, has_small_budgets=True, has_disk_stalls=True)
 

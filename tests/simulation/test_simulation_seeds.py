@@ -17,7 +17,7 @@ from balsad.sim.history import DONE
 from balsad.sim.plan import Plan, plan_of
 from balsad.sim.report import report
 from balsad.sim.world import World
-from tests.kit.processes.variants import long_except, soak
+from tests.kit.processes.variants import long, soak
 from tests.kit.tiers import sized
 
 SEEDS = sized(range(2, 5), full=range(1, 2001))
@@ -35,7 +35,7 @@ def replay_line(seed: int, plan: Plan) -> str:
     return line
 
 
-@pytest.mark.parametrize("seed", long_except(2, SEEDS))
+@pytest.mark.parametrize("seed", [*long(SEEDS[0]), *soak(*SEEDS[1:])])
 def test_all_invariants_hold(seed: int) -> None:
     check(World(seed))
 

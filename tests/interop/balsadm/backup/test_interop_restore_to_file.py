@@ -12,10 +12,10 @@ from balsad.testing import Member
 from tests.judges import judge
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import long, soak
 
 
-@pytest.mark.parametrize("line", ["3.5", *long("3.6", "3.7")])
+@pytest.mark.parametrize("line", ["3.5", *long("3.7"), *soak("3.6")])
 def test_etcd_serves_the_keys_at_a_higher_revision(line, tmp_path, monkeypatch):
     path, target = tmp_path / "snapshot.db", tmp_path / "target"
     target.mkdir()

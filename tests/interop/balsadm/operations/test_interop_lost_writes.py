@@ -27,6 +27,7 @@ from balsad.server.storage import Backend, schema
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated
 from tests.kit.processes.servers import newest
+from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -416,7 +417,7 @@ def after_the_last_step(monkeypatch, action):
     monkeypatch.setattr(NewCluster, "outcome", lambda operation: (action(operation), outcome(operation))[1])
 
 
-@pytest.mark.parametrize(("kind", "reads_after_a_write"), [("3.4", 1), ("3.5", 0), ("3.7", 0), ("balsad", 0)])
+@pytest.mark.parametrize(("kind", "reads_after_a_write"), [("3.4", 1), ("3.5", 0), *soak(("3.7", 0), ("balsad", 0))])
 def test_a_restore_reads_the_keys_only_if_a_member_has_no_hash_of_them(
     tmp_path, monkeypatch, kind, reads_after_a_write
 ):

@@ -17,7 +17,7 @@ from balsad.server.proto import auth_pb2
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.auth_calls import AuthCalls, connect
 from tests.kit.processes.servers import balsad, newest, start
-from tests.kit.processes.variants import long_except
+from tests.kit.processes.variants import soak_except
 
 STEPS = int(os.environ.get("AUTH_HISTORY_STEPS", "250"))
 SEEDS = range(int(os.environ.get("AUTH_HISTORY_SEEDS", "2")))
@@ -167,7 +167,7 @@ def log_in(sides: list[AuthCalls], tokens: list[dict[str, str]], name: str) -> N
 
 
 @pytest.mark.real
-@pytest.mark.parametrize("seed", long_except(0, SEEDS))
+@pytest.mark.parametrize("seed", soak_except(0, SEEDS))
 def test_balsad_and_etcd_respond_alike_for_every_user(seed: int, tmp_path: Path) -> None:
     story = Story(seed)
     with (

@@ -10,17 +10,17 @@ import pytest
 
 from tests.kit.differential.members import corruption_checks, members_of
 from tests.kit.differential.run import Run
-from tests.kit.processes.variants import long_except
+from tests.kit.processes.variants import long, soak
 from tests.kit.tiers import sized
 
 pytestmark = pytest.mark.slow
 
 MIXED, ALONE = "etcd-balsad-etcd", "balsad-balsad-balsad"
-CLUSTERS = [("3.5", MIXED), ("3.6", MIXED), ("3.7", MIXED), ("3.5", ALONE)]
+CLUSTERS = [*long(("3.5", MIXED), ("3.7", MIXED)), *soak(("3.6", MIXED), ("3.5", ALONE))]
 
 
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize(("line", "kinds"), long_except(CLUSTERS[0], CLUSTERS))
+@pytest.mark.parametrize(("line", "kinds"), CLUSTERS)
 def test_members_apply_random_requests_alike(line, kinds, tmp_path):
     seed = int(os.environ.get("BALSAD_SEED") or (sized(1, full=random.SystemRandom().randrange(10**9))))
     print(f"BALSAD_SEED={seed}")

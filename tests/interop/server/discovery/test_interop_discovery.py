@@ -26,7 +26,7 @@ from tests.kit.processes.servers import (
     run_tool,
     start,
 )
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 from tests.real import real_etcdctl
 
@@ -282,7 +282,7 @@ def make_token(registry: Member, token: str, size: str) -> str:
     return url
 
 
-@pytest.mark.parametrize(("who", "kinds"), [("real", "oor"), ("balsad", "oor"), *long(("real", "orr"))])
+@pytest.mark.parametrize(("who", "kinds"), [("real", "oor"), ("balsad", "oor"), *soak(("real", "orr"))])
 def test_balsad_and_etcd_discover_each_other_through_a_url(tmp_path: Path, who: str, kinds: str) -> None:
     with (
         start(program(who), tmp_path / "registry", "--enable-v2") as registry,

@@ -12,7 +12,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import Cluster, Seat, cluster
 from tests.kit.processes.servers import Program, balsad, etcdutl, our_etcdutl, real, start
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import soak
 
 pytestmark = pytest.mark.real
 
@@ -66,7 +66,7 @@ def restored(folder: Path, snapshot: Path, utls: str, kinds: str, *flags: str): 
             seat.peer.release()
 
 
-@pytest.mark.parametrize(("utls", "kinds"), [("oro", "roo"), *long(("ror", "oro"))])
+@pytest.mark.parametrize(("utls", "kinds"), [("oro", "roo"), *soak(("ror", "oro"))])
 def test_three_members_from_one_backup(tmp_path: Path, utls: str, kinds: str) -> None:
     """Whichever tool restored a member, whichever program runs it: they are one cluster, with the ids of its token."""
     snapshot = backup(tmp_path, KINDS[utls[0]]())
@@ -107,7 +107,7 @@ def test_a_revision_bump_forces_clients_to_resync(tmp_path: Path) -> None:
         members.assert_equal()
 
 
-@pytest.mark.parametrize(("before", "after"), [("rrr", "o"), ("ooo", "r"), *long(("rro", "r"), ("oor", "o"))])
+@pytest.mark.parametrize(("before", "after"), [("rrr", "o"), ("ooo", "r"), *soak(("rro", "r"), ("oor", "o"))])
 def test_the_last_surviving_member_continues_alone(tmp_path: Path, before: str, after: str) -> None:
     """`--force-new-cluster` on the data of m1, which another program may have written; then others join it."""
     with cluster(tmp_path, programs(before), "--snapshot-count=10") as members:

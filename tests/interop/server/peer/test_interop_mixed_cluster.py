@@ -9,7 +9,7 @@ import pytest
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import ADDED_AT_ONCE, Load, cluster
 from tests.kit.processes.servers import Program, balsad, real
-from tests.kit.processes.variants import long
+from tests.kit.processes.variants import long, soak
 from tests.real import OLD, real_release
 
 pytestmark = pytest.mark.real
@@ -31,7 +31,7 @@ def three(kinds: str) -> dict[str, Program]:
     return {f"m{at + 1}": KINDS[kind]() for at, kind in enumerate(kinds)}
 
 
-@pytest.mark.parametrize("kinds", ["oor", *long("orr", "ssr")])
+@pytest.mark.parametrize("kinds", ["oor", *long("ssr"), *soak("orr")])
 def test_balsad_and_etcd_can_each_lead_and_follow(tmp_path: Path, kinds: str) -> None:
     """Each member in turn leads; writes, reads and leases go through every member meanwhile."""
     with cluster(tmp_path, three(kinds)) as members:
@@ -88,7 +88,7 @@ def test_balsad_and_etcd_join_a_running_cluster(tmp_path: Path, kinds: str) -> N
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["o", "s"])
+@pytest.mark.parametrize("kind", ["o", *soak("s")])
 def test_a_cluster_moves_from_etcd_to_balsad_and_back(tmp_path: Path, kind: str) -> None:
     """Member by member, under load; no acknowledged write is lost, and all hold the same throughout."""
     with cluster(tmp_path, three("rrr"), ADDED_AT_ONCE) as members:

@@ -14,7 +14,8 @@ from tests.kit.balsadm.model import checks
 from tests.kit.balsadm.model.planted import PLANTED, PlantedFault
 from tests.kit.balsadm.model.seeds import run_seed
 from tests.kit.balsadm.model.servers import OldRealServer, RealServer
-from tests.kit.tiers import LONG, sized
+from tests.kit.processes.variants import long, soak
+from tests.kit.tiers import sized
 
 pytestmark = pytest.mark.slow
 SOAK_SEEDS = 1000
@@ -24,10 +25,10 @@ def seeds() -> range:
     if selected := os.environ.get("BALSAD_SEEDS"):
         first, _, last = selected.partition("-")
         return range(int(first), int(last or first) + 1)
-    return range(sized(8 if LONG else 3, full=SOAK_SEEDS))
+    return range(sized(8, full=SOAK_SEEDS))
 
 
-@pytest.mark.parametrize("seed", seeds())
+@pytest.mark.parametrize("seed", [seeds()[0], *long(*seeds()[1:4]), *soak(*seeds()[4:])])
 def test_a_restore_returns_the_right_data_or_refuses(seed: int, tmp_path: Path) -> None:
     run_seed(seed, tmp_path)
 
