@@ -46,6 +46,14 @@ def test_the_release_parts_contain_each_test_file_once() -> None:
     assert sorted(selected) == sorted(files(["tests"]))
 
 
+def test_the_tests_that_contributing_names_for_the_promises_exist() -> None:
+    named = set(re.findall(r"\| `(test_\w+)` \|", (ROOT / "CONTRIBUTING.md").read_text()))
+    sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
+
+    assert named
+    assert [name for name in named if f"def {name}(" not in sources] == []
+
+
 def test_parts_are_listed_and_chosen() -> None:
     output = subprocess.run([*SOAK, "--list", "fuzz", "kills"], capture_output=True, text=True, check=True).stdout
     assert [line.split()[0] for line in output.splitlines()] == ["kills", "fuzz"]
