@@ -9,7 +9,7 @@ import pytest
 
 from tests.kit.processes import started
 
-_STARTS_SERVER = re.compile(r"--listen-peer-urls\b|\.control start$|^unshare --net --mount --pid ")
+_STARTS_SERVER = re.compile(r"--listen-peer-urls\b|\.control start$|^unshare --net .* -m tests\.")
 
 
 @pytest.hookimpl(wrapper=True)
