@@ -399,7 +399,7 @@ def _has_crashed(inventory: Inventory, member: Installation) -> bool:
     if supervisor_of(host).retries_forever:
         return False
     (position,) = read_positions([host])
-    return position.has_log and bool(position.db_revision) and not position.is_log_truncated
+    return position.has_log and bool(position.db_revision) and not (position.db_reason or position.is_log_truncated)
 
 
 def _plan_roll(

@@ -53,6 +53,8 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
     position = read_stored(host, db_path)
     if peers.isdisjoint(peer_addresses(position.members)):
         return None
+    if kind is CopyKind.SNAPSHOT and position.db_reason:
+        raise Problem("system", path=db_path, reason=position.db_reason)
     if kind is CopyKind.DIRECTORY:
         position = read_stored(host, db_path, f"{file.path}/wal")
     copy = replace(_describe(kind, host, file.path, position), written_at=file.written_at)

@@ -75,7 +75,7 @@ class DataPosition:
     db_revision: int = 0
     """0 if the db file is missing or cannot be read."""
     db_reason: str = ""
-    """Why its db file cannot be read."""
+    """Why its db file cannot be read, or only in part."""
     revision: int = 0
     """The highest revision that applying the whole log can reach. Entries between an older db file and the beginning of
     the log count as one revision each."""
@@ -309,8 +309,14 @@ class _DbState:
 
 def _read_db_state(view: View) -> _DbState:
     revision = max(1, plausible_revision(view))
+    size, needed = len(view.mapping), view.high_water * view.page_size
+    reason = f"{view.path} is truncated: it has {size} of {needed} bytes" if size < needed else ""
     return _DbState(
-        revision=revision, compacted=compacted_revision(view), stored=stored_members(view), state=read_state(view)
+        revision=revision,
+        compacted=compacted_revision(view),
+        stored=stored_members(view),
+        state=read_state(view),
+        reason=reason,
     )
 
 
