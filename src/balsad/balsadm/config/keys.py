@@ -98,7 +98,7 @@ _HOST: Final = {
     "user": _string("The user that runs the member and owns its data, or `UID:GID`, if it cannot be detected."),
     "metrics-url": _string("Where `top`, `doctor` and the guard read the member's metrics. Default: its client URL."),
     "program-dir": _string("Directory on the host below which new releases are installed. Default: `/opt`."),
-    "distribution": _string("`talos`, `k3s` or `rke2`, for a host without ssh. Commands then print its own procedure."),
+    "distribution": _string("`talos`, `k3s`, `rke2` or `k0s`, for a host without ssh. Commands print its procedure."),
 }
 _KUBERNETES: Final = {
     "statefulset": _string("`NAMESPACE/NAME` of the StatefulSet whose pods run the members. Required."),

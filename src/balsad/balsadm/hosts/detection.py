@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.hosts.distributions import read_distribution
 from balsad.balsadm.hosts.model.host import POD_PREFIX, MemberHost, hostname_of, is_loopback
-from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.processes import Process, process_questions, read_processes
 from balsad.balsadm.hosts.supervisors.commands import CommandSupervisor
@@ -57,9 +57,11 @@ def survey_host(host: MemberHost, with_containers: bool = False, *, proc: str = 
         detected = [(kind, server) for server in kind.detect(scan)]
         stored = [*detected, *stored]
         scan = replace(scan, found=[server for _, server in stored])
+    distribution, service = read_distribution(probe)
     return HostSurvey(
         servers=(*(_describe_process(probe, process, stored) for process in processes), *_with_readers(scan.found)),
-        distribution=Installer(probe.text("distribution") or "none"),
+        distribution=distribution,
+        distribution_service=service,
         has_systemd=probe.has("systemd"),
         masked_units=masked_units(probe),
         has_openrc=probe.has("openrc"),

@@ -163,7 +163,7 @@ class _Inspection:
         try:
             self._select_servers()
             if self.result.installer.owns_files:
-                return self.result
+                return replace(self.result, service=self.survey.distribution_service)
             self._refuse_other_local_etcd()
             self._refuse_obstacle(self.result.next_start)
             self.result = replace(self.result, host=confirm_directories(self.result))
@@ -195,7 +195,10 @@ class _Inspection:
         self.result = replace(self.result, running=running, next_start=self._next_start(running, matches))
         if (server := self.result.server) is not None:
             paths = (server.data_dir, *server.flags.values())
-            self.result = replace(self.result, installer=recognize(paths, is_static_pod=bool(server.manifest)))
+            installer = recognize(paths, is_static_pod=bool(server.manifest))
+            if (service := self.survey.distribution_service) and service.data_dir == server.data_dir:
+                installer = self.survey.distribution
+            self.result = replace(self.result, installer=installer)
         elif not host.data_dir:
             self._refuse_unmatched()
 

@@ -99,7 +99,7 @@ class HostProbe:
         installation, self._known = self._known or inspect_installation(self._member, self._settings), None
         host, server = installation.host, installation.running
         if server is None and installation.installer in DATA_DIRS:
-            server = find_embedded_server(machine_of(host), host.name, DATA_DIRS[installation.installer])
+            server = find_embedded_server(machine_of(host), host.name, installation.host_with_data().data_dir)
         if server is None:
             if isinstance(installation.problem, HostUnreachable | SshMissing | HostFailed | PermissionMissing):
                 raise installation.problem

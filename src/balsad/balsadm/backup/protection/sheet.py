@@ -95,6 +95,7 @@ def _to_keep(text: Texts, cluster: KnownCluster, stores: list[Mapping[str, Any]]
     if user := cluster.text("user"):
         yield text("sheet.keep-password", user=user)
     yield text("sheet.keep-setup")
+    yield text("sheet.keep-kubernetes")
 
 
 def _exports(store: Mapping[str, Any]) -> Iterator[str]:

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.hosts.model.host import MemberHost
 
 
@@ -20,6 +20,7 @@ class Installer(StrEnum):
     KUBESPRAY = "kubespray"
     K3S = "k3s"
     RKE2 = "rke2"
+    K0S = "k0s"
     TALOS = "talos"
 
     @property
@@ -49,7 +50,9 @@ class Task(StrEnum):
 _COMMANDS: Final = {
     Installer.K3S: {
         Task.RESTART: "systemctl restart k3s",
-        Task.UPGRADE: "curl -sfL https://get.k3s.io | INSTALL_K3S_VERSION=VERSION sh -s - EXISTING-ARGUMENTS",
+        Task.UPGRADE: (
+            "curl -sfL https://get.k3s.io | INSTALL_K3S_VERSION=VERSION K3S_VARIABLES sh -s - EXISTING-ARGUMENTS"
+        ),
         Task.RENEW: "systemctl stop k3s && k3s certificate rotate --service etcd && systemctl start k3s",
         Task.RENEW_CA: "k3s certificate rotate-ca --path DIR",
         Task.ADD_MEMBER: "k3s server --server https://SERVER:6443 --token TOKEN",
@@ -69,6 +72,15 @@ _COMMANDS: Final = {
         Task.REMOVE_MEMBER: "kubectl delete node NODE",
         Task.MOVE_MEMBER: "kubectl delete node NODE; rke2 server --server https://SERVER:9345 --token TOKEN",
     },
+    Installer.K0S: {
+        Task.RESTART: "systemctl restart k0scontroller",
+        Task.UPGRADE: "k0s stop && curl -sSLf https://get.k0s.sh | K0S_VERSION=VERSION sh && k0s start",
+        Task.RENEW: "systemctl restart k0scontroller",
+        Task.RENEW_CA: "k0s stop && cp NEW-CA/ca.crt NEW-CA/ca.key /var/lib/k0s/pki/etcd/ && k0s start",
+        Task.ADD_MEMBER: "k0s install controller --token-file FILE && k0s start",
+        Task.REMOVE_MEMBER: "k0s etcd leave --peer-address NODE",
+        Task.MOVE_MEMBER: "k0s etcd leave --peer-address NODE; k0s install controller --token-file FILE && k0s start",
+    },
     Installer.TALOS: {
         Task.RESTART: "talosctl --nodes NODE reboot",
         Task.UPGRADE: "talosctl --nodes NODE upgrade --image IMAGE",
@@ -82,15 +94,12 @@ _COMMANDS: Final = {
 _PATHS: Final = {
     "/rancher/rke2/": Installer.RKE2,
     "/rancher/k3s/": Installer.K3S,
+    "/var/lib/k0s/": Installer.K0S,
     "/system/secrets/etcd/": Installer.TALOS,
     "/etc/ssl/etcd/ssl/": Installer.KUBESPRAY,
 }
-DATA_DIRS: Final = {
-    Installer.K3S: "/var/lib/rancher/k3s/server/db/etcd",
-    Installer.RKE2: "/var/lib/rancher/rke2/server/db/etcd",
-}
-_UNITS: Final = {Installer.K3S: "k3s", Installer.RKE2: "rke2-server"}
 _JOIN_PORTS: Final = {Installer.K3S: 6443, Installer.RKE2: 9345}
+SNAPSHOT_PATH: Final = "/root/etcd-restore.db"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,16 +109,63 @@ class ClusterNames:
     addresses: tuple[str, ...] = ()
     """The hosts of all members."""
     survivor: str = ""
-    """The host of the responding member with the newest data."""
+    """The host of the member with the newest data."""
     member_id: str = ""
+    peer_url: str = ""
+    export: str = ""
+    """The command that writes the source of a restore to SNAPSHOT_PATH."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DistributionService:
+    """The systemd unit with which a distribution runs its etcd."""
+
+    unit: str
+    root: str
+    """The distribution's own data directory."""
+    etcd_subdirectory: str
+    command: tuple[str, ...]
+    """The unit's command line, without secrets and without the flags that join a cluster."""
+    environment_files: tuple[str, ...] = ()
+
+    @property
+    def data_dir(self) -> str:
+        return f"{self.root}/{self.etcd_subdirectory}"
+
+    def with_flags(self, *flags: str) -> str:
+        """A shell command that runs the server once with the unit's settings, such as its address and node name."""
+        command = command_line(*self.command, *flags)
+        sources = "".join(f". {quote(path)}; " for path in self.environment_files)
+        return f"(set -a; {sources}unset K3S_URL RKE2_URL; {command})" if sources else command
+
+
+DEFAULT_SERVICES: Final = {
+    Installer.K3S: DistributionService(
+        unit="k3s", root="/var/lib/rancher/k3s", etcd_subdirectory="server/db/etcd", command=("k3s", "server")
+    ),
+    Installer.RKE2: DistributionService(
+        unit="rke2-server", root="/var/lib/rancher/rke2", etcd_subdirectory="server/db/etcd", command=("rke2", "server")
+    ),
+    Installer.K0S: DistributionService(
+        unit="k0scontroller", root="/var/lib/k0s", etcd_subdirectory="etcd", command=("k0s", "controller")
+    ),
+}
+
+
+DATA_DIRS: Final = {installer: service.data_dir for installer, service in DEFAULT_SERVICES.items()}
 
 
 def find_local_distribution() -> tuple[Installer, dict[str, Any]] | None:
-    """k3s or RKE2, with a client's connection settings, if it runs an etcd on this machine."""
-    for installer, data_dir in DATA_DIRS.items():
-        if os.path.exists(f"{data_dir}/config"):  # the certificates also exist with SQLite
-            tls = os.path.normpath(f"{data_dir}/../../tls/etcd")
-            files = {"cacert": f"{tls}/server-ca.crt", "cert": f"{tls}/client.crt", "key": f"{tls}/client.key"}
+    """k3s, RKE2 or k0s, with a client's connection settings, if it runs an etcd on this machine."""
+    for installer, service in DEFAULT_SERVICES.items():
+        if installer is Installer.K0S:
+            ca, client = f"{service.root}/pki/etcd/ca", f"{service.root}/pki/apiserver-etcd-client"
+            has_etcd = os.path.exists(f"{ca}.crt")
+        else:
+            ca, client = (f"{service.root}/server/tls/etcd/{name}" for name in ("server-ca", "client"))
+            has_etcd = os.path.exists(f"{service.data_dir}/config")  # the certificates also exist with SQLite
+        if has_etcd:
+            files = {"cacert": f"{ca}.crt", "cert": f"{client}.crt", "key": f"{client}.key"}
             return installer, {"endpoints": ("https://127.0.0.1:2379",), **files}
     return None
 
@@ -125,9 +181,9 @@ def recognize(paths: Iterable[str], *, is_static_pod: bool) -> Installer:
 
 def start_command(installer: Installer, host: MemberHost) -> str:
     """What the operator types on this machine to start the etcd of an installer that owns its files."""
-    if installer in _UNITS:
-        return host.command_from_here(f"systemctl start {_UNITS[installer]}")
-    return f"talosctl --nodes {quote(host.place)} service etcd start"
+    if installer in DEFAULT_SERVICES:  # The unit is ready only once a quorum of the servers runs.
+        return host.command_from_here(f"systemctl start --no-block {DEFAULT_SERVICES[installer].unit}")
+    return f"talosctl --nodes {quote(host.place)} reboot --wait=false"  # its API cannot start etcd alone
 
 
 def own_command(installer: Installer, task: Task) -> str:
@@ -136,16 +192,24 @@ def own_command(installer: Installer, task: Task) -> str:
 
 
 def refuse_owned(
-    installer: Installer, member: str, task: Task, address: str, names: ClusterNames | None = None
+    installer: Installer,
+    member: str,
+    task: Task,
+    address: str,
+    names: ClusterNames | None = None,
+    service: DistributionService | None = None,
 ) -> None:
     """Raises Problem, with the installer's own procedure, if balsadm must leave the task to the installer."""
     if not installer.owns_files:
         return
     # k3s and RKE2 name a member after its node, with a random suffix.
-    node = quote(address if installer is Installer.TALOS else re.sub("-[0-9a-f]{8}$", "", member))
+    node = quote(re.sub("-[0-9a-f]{8}$", "", member) if installer in _JOIN_PORTS else address)
+    service = service or DEFAULT_SERVICES.get(installer)
     facts = {"member": member, "installer": installer.value}
     if task in _COMMANDS[installer]:
         command = own_command(installer, task).replace("NODE", "NODE" if task is Task.ADD_MEMBER else node)
+        if service is not None:
+            command = re.sub(r"(systemctl \w+) \S+", lambda match: f"{match[1]} {quote(service.unit)}", command)
         raise Problem("installer-owns", code=REFUSED, command=command, **facts)
     names = names or ClusterNames()
     # Any host can restore a snapshot.
@@ -156,8 +220,20 @@ def refuse_owned(
         "survivor": quote(first or "SURVIVOR"),
         "others": ", ".join(others) or "-",
         "member_id": names.member_id or "MEMBER-ID",
+        "node": node,
+        "file": SNAPSHOT_PATH,
+        "export": names.export or f"balsadm restore BACKUP --to-file {SNAPSHOT_PATH}",
     }
-    if installer is Installer.TALOS:
-        raise Problem(f"talos-{task}", code=REFUSED, node=node, **facts)
+    if service is None:
+        raise Problem(f"talos-{task}", code=REFUSED, **facts)
+    facts |= {"host": address, "unit": quote(service.unit), "root": quote(service.root)}
+    if installer is Installer.K0S:
+        if task is Task.RECOVER_QUORUM:  # k0s has no reset
+            facts["export"] = command_line("balsadm", "restore", service.data_dir, "--to-file", SNAPSHOT_PATH)
+        identity = command_line("--name", member, "--members", f"{member}={names.peer_url or 'PEER-URL'}")
+        kind = task if task is Task.REPLACE_MEMBER else Task.RESTORE
+        raise Problem(f"k0s-{kind}", code=REFUSED, identity=identity, **facts)
     facts["url"] = f"https://{f'[{first}]' if ':' in first else first or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
-    raise Problem(f"rancher-{task}", code=REFUSED, node=node, host=address, unit=_UNITS[installer], **facts)
+    # With S3 settings, the path would name an object in the bucket.
+    source = (f"--cluster-reset-restore-path={SNAPSHOT_PATH}", "--etcd-s3=false") if task is Task.RESTORE else ()
+    raise Problem(f"rancher-{task}", code=REFUSED, reset=service.with_flags("--cluster-reset", *source), **facts)

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.model.installers import Installer
+from balsad.balsadm.hosts.model.installers import DistributionService, Installer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, MemberSettings
 
 _DEFAULT_PEER_URL: Final = "http://localhost:2380"
@@ -82,7 +82,8 @@ class EtcdServer:
 class HostSurvey:
     servers: tuple[EtcdServer, ...] = ()
     distribution: Installer = Installer.NONE
-    """k3s, RKE2 or Talos, if one of them manages an etcd on the host."""
+    """k3s, RKE2, k0s or Talos, if one of them manages an etcd on the host."""
+    distribution_service: DistributionService | None = None
     has_systemd: bool = False
     masked_units: Mapping[str, str] = field(default_factory=dict)
     """With the ID of each one's main process, which keeps running."""
