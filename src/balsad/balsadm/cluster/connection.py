@@ -23,7 +23,7 @@ from balsad.ctl.flags import FlagSet
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from balsad.balsadm.cluster.member_records import KnownMember
+    from balsad.balsadm.cluster.member_records import KnownMember, Membership
     from balsad.balsadm.config.cluster_file import ClusterFile, KnownCluster
     from balsad.balsadm.kubectl.statefulset import StatefulSet
     from balsad.client.client import Client
@@ -63,6 +63,8 @@ class Connection:
     cluster: KnownCluster | None = None
     statefulset: StatefulSet | None = None
     """Set if the members run in its pods."""
+    replicas: Membership | None = None
+    """The members that the StatefulSet defines, if the cluster file has no record of it."""
     cacert: str = ""
     cert: str = ""
     key: str = ""
@@ -90,11 +92,15 @@ class Connection:
     @property
     def title(self) -> str:
         """The name under which journals and other state are stored. A detected cluster keeps it at any address."""
+        if self.statefulset is not None and not self.name:  # Other contexts may have the same name.
+            return f"{self.statefulset.title}@{self.statefulset.settings['uid'][:8]}"
         return self.name or (LOCAL if self.detected else self.endpoints[0])
 
     @property
     def label(self) -> str:
         """The name of the cluster in reports and prompts."""
+        if self.statefulset is not None:
+            return self.name or self.statefulset.title
         return self.name or self.endpoints[0]
 
     @property
@@ -270,7 +276,7 @@ def login_of(connection: Connection, console: Console) -> tuple[str, str]:
 
 def _password_in_secret(connection: Connection) -> str:
     statefulset, cluster = connection.statefulset, connection.cluster
-    if statefulset is None or cluster is None or connection.user != cluster.text("user"):
+    if statefulset is None or connection.user != ("root" if cluster is None else cluster.text("user")):
         return ""
     reference = statefulset.settings.get("password")
     return statefulset.content(reference).decode(errors="replace").rstrip("\n") if reference else ""

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 FAILURES: Final = (Problem, RequestError, OSError, Failure)
 """How a cluster, a target or this machine can fail. Any other exception is a bug in balsadm."""
+KUBERNETES_FLAGS: Final = ("kubernetes", "context", "container", "helper-image")
 
 
 class ClusterSession:
@@ -183,7 +184,9 @@ class ClusterSession:
         from balsad.balsadm.cluster.member_records import notes_path, read_notes
 
         cluster = self.connection.cluster
-        return () if cluster is None else read_notes(notes_path(cluster.path), cluster.name)
+        if (replicas := self.connection.replicas) and all(member.peer_urls for member in replicas.members):
+            return (replicas,)
+        return () if cluster is None or not cluster.path else read_notes(notes_path(cluster.path), cluster.name)
 
     @property
     def other_urls(self) -> tuple[str, ...]:
@@ -270,14 +273,14 @@ class ClusterSession:
 
     def for_this_cluster(self, command: str) -> str:
         """Add this command's cluster and credentials to a printed command. It will ask for the password."""
-        address = given_flags(self._flags, "cluster", "endpoints", "discovery-srv")
+        address = given_flags(self._flags, "cluster", "endpoints", "discovery-srv", *KUBERNETES_FLAGS)
         login = given_flags(self._flags, "cacert", "cert", "key", "insecure-skip-tls-verify")
         login += [flag.partition(":")[0] for flag in given_flags(self._flags, "user")]
         if not (address or login) or "balsadm " not in command or "balsadm -C" in command:
             return command
         named = self._flags.text("cluster")
         with suppress(Problem):  # the command may be suggested because the connection's settings are wrong
-            named = named or self.connection.name
+            named = named or ("" if given_flags(self._flags, "kubernetes") else self.connection.name)
         prefix = join(["balsadm", *(["-C", named] if named else address), *login])
         return command if f"{prefix} " in command else command.replace("balsadm ", f"{prefix} ", 1)
 

@@ -81,6 +81,7 @@ def common_flags() -> list[Flag]:
     return [
         text("cluster", "C"),
         *lists("endpoints"),
+        *texts("kubernetes", "context", "container", "helper-image"),
         *texts("cacert", "cert", "key", "user", "password"),
         switch("insecure-skip-tls-verify"),
         Flag(DURATION, "dial-timeout", 2 * _SECOND_NS, ""),

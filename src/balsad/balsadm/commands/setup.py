@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsad.balsadm.commands.declaration import Subcommand
-from balsad.balsadm.commands.flags import lists, renamed, roll_flags, text, texts
+from balsad.balsadm.commands.flags import lists, renamed, roll_flags, text
 from balsad.balsadm.commands.shapes import CLUSTER, REPAIR
 from balsad.ctl.command import Command
 
@@ -31,7 +31,6 @@ def _cluster() -> list[Command]:
         Subcommand(
             "add NAME",
             "setup.clusters:add",
-            *texts("kubernetes", "context", "container", "helper-image"),
             changes=True,
             result=CLUSTER,
         ),

@@ -10,7 +10,7 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.cluster.session import FAILURES, ClusterSession, given_flags
+from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
@@ -54,6 +54,7 @@ class Context:
         """Whether `backups` are those of the second target."""
         self.session.complete = self._complete
         self.session.before_connecting = self.announce_cluster
+        self._pods: Connection | None = None
         self._has_announced = False
         self._has_borrowed = False
         self._yes_accepts_loss = UNATTENDED not in os.environ
@@ -63,6 +64,13 @@ class Context:
         """Hosts are inspected only if something is missing, so that a saved cluster costs nothing."""
         from balsad.balsadm.cluster.containers import may_be_in_containers
 
+        if self.given("kubernetes"):
+            from balsad.balsadm.invocation.pods import connect_to_pods
+
+            self._pods = self._pods if self._pods and not self._pods.cluster else connect_to_pods(self)
+            return self._pods
+        if flags := self.given(*KUBERNETES_FLAGS):
+            raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
         if not connection.has_endpoints:
             from balsad.balsadm.invocation.detection import detect_cluster
 

@@ -12,9 +12,11 @@ from typing import Any, Final
 from balsad.balsadm.base.interpreter import python_command
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster.connection import login_of
+from balsad.balsadm.cluster.session import KUBERNETES_FLAGS
 from balsad.balsadm.invocation.context import UNATTENDED, Context
 
 CONNECTION: Final = (
+    *KUBERNETES_FLAGS,
     *("cluster", "endpoints", "cacert", "cert", "key", "user", "password", "insecure-skip-tls-verify"),
     *("discovery-srv", "dial-timeout", "command-timeout", "target", "target-option", "identity", "lang"),
 )

@@ -69,8 +69,9 @@ def test_the_checked_fields_exist():
 
 
 def test_no_script_runs_above_hosts():
-    # `cluster add --kubernetes` reads the pods that it is asked to register.
-    assert places(item for item in nodes(*ABOVE) if runs_script(item[1]) and item[0] != Path("cli/setup/pods.py")) == []
+    # `--kubernetes` reads the settings of the pods that it names.
+    others = (item for item in nodes(*ABOVE) if item[0] != Path("invocation/pods.py"))
+    assert places(item for item in others if runs_script(item[1])) == []
 
 
 def test_operations_ask_for_abilities_and_not_for_kinds():

@@ -18,6 +18,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
 from balsad.balsadm.cluster.members import reach
+from balsad.balsadm.cluster.session import KUBERNETES_FLAGS
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
@@ -46,7 +47,7 @@ def add(context: Context) -> None:
     require_valid_name(name)
     require_new_name(context, name)
     if context.given("kubernetes"):
-        from balsad.balsadm.cli.setup.pods import discover
+        from balsad.balsadm.invocation.pods import discover
 
         settings, membership = discover(context)
     else:
@@ -87,7 +88,10 @@ def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], 
 
 def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tuple[dict[str, Any], Membership]:
     """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members."""
-    if flags := context.given("context", "container", "helper-image"):
+    if context.given("kubernetes"):
+        command = command_line("balsadm", "cluster", "add", name or "NAME", *context.given(*KUBERNETES_FLAGS))
+        raise Problem("pods-not-added", code=USAGE, command=command)
+    if flags := context.given(*KUBERNETES_FLAGS):
         raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
     session = context.session
     session.connection = connection = _choose_connection(context, name)

@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "flag.cluster add.kubernetes": "Add the etcd in the pods of this StatefulSet",
-    "flag.cluster add.context": "With --kubernetes: the kubeconfig context (default: the current one)",
-    "flag.cluster add.container": "With --kubernetes: the container that runs etcd, if the pods have several",
-    "flag.cluster add.helper-image": "With --kubernetes: the BusyBox image that repairs use (default: from Docker Hub)",
+    "flag.kubernetes": "Use the etcd in the pods of this StatefulSet",
+    "flag.context": "With --kubernetes: the kubeconfig context (default: the current one)",
+    "flag.container": "With --kubernetes: the container that runs etcd, if the pods have several",
+    "flag.helper-image": "With --kubernetes: the BusyBox image that repairs use (default: from Docker Hub)",
     "cluster.references": "Using the credentials in {references}. Only these references are saved.",
     "cluster.added-down": "etcd does not respond ({reason}), so the members were taken from the StatefulSet and the credentials are untested.",
     "cluster.cannot-read": "These credentials cannot read all keys. For backups and repairs, set `user` and `password-file` in the cluster file.",
     "problem.flag-needs-kubernetes": "{flag} requires --kubernetes NAMESPACE/STATEFULSET.",
+    "finding.statefulsets-unlisted": "Not all StatefulSets of the Kubernetes context {about} could be listed: {reason}. If etcd runs in one, name it:",
+    "finding.statefulset-found": "The Kubernetes context {context} has etcd in the StatefulSet {about}, with {ready} of {replicas} pods ready. To select it:",
+    "problem.pods-not-added": "This command needs the StatefulSet in the cluster file. Add it first: {command}",
     "problem.flag-not-for-pods": "{flag} does not apply to pods: the StatefulSet defines the members, and balsadm writes to their volumes itself. Nothing was changed. Run the command without it.",
     "problem.no-kubectl": "kubectl is not on the PATH. Install it to reach members that run in pods.",
     "problem.no-context": "Cannot determine the kubeconfig context: {reason}. Set KUBECONFIG, or pass --context.",

@@ -5,14 +5,17 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "flag.cluster add.kubernetes": "添加运行在此 StatefulSet 的 Pod 中的 etcd",
-    "flag.cluster add.context": "配合 --kubernetes：kubeconfig 上下文（默认为当前上下文）",
-    "flag.cluster add.container": "配合 --kubernetes：Pod 有多个容器时，运行 etcd 的那个容器",
-    "flag.cluster add.helper-image": "配合 --kubernetes：修复时使用的 BusyBox 镜像（默认来自 Docker Hub）",
+    "flag.kubernetes": "使用运行在此 StatefulSet 的 Pod 中的 etcd",
+    "flag.context": "配合 --kubernetes：kubeconfig 上下文（默认为当前上下文）",
+    "flag.container": "配合 --kubernetes：Pod 有多个容器时，运行 etcd 的那个容器",
+    "flag.helper-image": "配合 --kubernetes：修复时使用的 BusyBox 镜像（默认来自 Docker Hub）",
     "cluster.references": "使用 {references} 中的凭据。只保存这些引用。",
     "cluster.added-down": "etcd 没有响应（{reason}），因此成员取自 StatefulSet，凭据尚未验证。",
     "cluster.cannot-read": "这些凭据无法读取所有键。如需备份和修复，请在集群文件中设置 `user` 和 `password-file`。",
     "problem.flag-needs-kubernetes": "{flag} 需要与 --kubernetes NAMESPACE/STATEFULSET 一起使用。",
+    "finding.statefulsets-unlisted": "无法列出 Kubernetes 上下文 {about} 的全部 StatefulSet：{reason}。如果 etcd 运行在其中，请指定它：",
+    "finding.statefulset-found": "Kubernetes 上下文 {context} 的 StatefulSet {about} 中运行着 etcd，{replicas} 个 Pod 中有 {ready} 个就绪。要选择它：",
+    "problem.pods-not-added": "此命令要求该 StatefulSet 已在集群文件中。请先添加：{command}",
     "problem.flag-not-for-pods": "{flag} 不适用于 Pod：成员由 StatefulSet 定义，balsadm 会自行写入它们的卷。未做任何更改。请去掉该参数后重新运行。",
     "problem.no-kubectl": "PATH 中没有 kubectl。访问运行在 Pod 中的成员需要先安装它。",
     "problem.no-context": "无法确定 kubeconfig 上下文：{reason}。请设置 KUBECONFIG，或指定 --context。",
