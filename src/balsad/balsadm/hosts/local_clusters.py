@@ -8,7 +8,7 @@ is no member.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -109,7 +109,13 @@ def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
         is_dormant = not member.is_configured and (server.is_stopped or not server.unit)
         if not is_wrapper and not is_dormant and not any(_describes(server, process) for process in processes):
             members.append(member)
-    return [member for member in members if member.server.endpoints]
+    unparsable = (
+        replace(server, endpoints=(DEFAULT_LISTEN_URLS["listen-client-urls"],))
+        for server in servers
+        if server.manifest and server.settings is None
+    )
+    members = [member for member in members if member.server.endpoints]
+    return members or [InstalledMember(server, is_running=False) for server in unparsable]
 
 
 def _describes(stored: EtcdServer, process: EtcdServer) -> bool:

@@ -25,7 +25,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(
         (
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
-            *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "kubelet-stopped"),
+            *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
             *("kubernetes-failed", "no-statefulset", "pod-not-stopped", "helper-pending", "node-lost"),
             *("pods-owned-by-operator", "pods-owned-by-manifest", "installer-owns", "disk-not-mounted"),
         ),

@@ -69,4 +69,11 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s get": "balsadm k8s get pod web-0 -n test --at backup:latest",
     "example.k8s delete": "balsadm k8s delete namespace test --finalizers-only",
     "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
+    "kubernetes.awaits": "Waiting up to {seconds} s for the Kubernetes API server on this machine.",
+    "kubernetes.ready": "The Kubernetes API server on this machine is ready.",
+    "finding.apiserver-unchecked": "The Kubernetes API server was not checked ({path}: {reason}). If you have moved that manifest away, move it back.",
+    "finding.apiserver-manifest": "etcd works, but the kubelet cannot parse {path}. Correct line {line} ({reason}). To see the lines:",
+    "finding.kubernetes-certificates": "etcd works, but these certificates of Kubernetes have expired: {files}. Run this as root, copy {path} to ~/.kube/config, and repeat the repair on each control-plane host:",
+    "finding.kubernetes-address": "etcd works, but Kubernetes still uses the address {old}, which this machine has lost. After the command below, copy {path} to ~/.kube/config. If the ConfigMaps kube-proxy, kubeadm-config and cluster-info, or kubelet.conf on other nodes, name {old}, change it to {new} there too. Run as root:",
+    "finding.apiserver-not-ready": "etcd works, but the Kubernetes API server on this machine is not ready ({reason}). The kubelet delays a container that has crashed by up to five minutes. To restart the control plane now, run as root:",
 }

@@ -40,6 +40,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.directory-unwritable": "无法写入 {member} 的数据，因为 {host} 上的 {path} 不是可写的目录。未做任何更改。请检查它的权限和链接，并确认其磁盘不是以只读方式挂载的。",
     "problem.listener-dropped": "{member} 目前通过 {address} 访问，但以 {name}={value} 重启后将不再监听该地址。未做任何更改。请在 {host} 上修正该配置。如需更改客户端地址，请先同时监听新旧地址，再修改 advertise-client-urls 和端点。如需更改 peer 地址，请使用 `balsadm member move NAME`。",
     "problem.manifest-duplicate": "除 {path} 外，{host} 上的 kubelet 还会读取 {paths}，并可能据此运行 {member}。未做任何更改。请确认 {path} 是当前版本，然后运行：{command}",
+    "problem.manifest-unparsable": "kubelet 无法解析 {path}，因此不会运行 etcd。请修正第 {line} 行（{reason}），之后 kubelet 会自行启动 etcd。查看各行：{command}",
     "problem.kubelet-stopped": "{host} 上的 kubelet 未运行，无法停止或启动 {member}。未做任何更改。请先运行：{command}",
     "problem.setting-without-key": "{member} 从 {path} 读取配置，而其版本的配置文件没有与 {name} 对应的键。未做任何更改。如需使用此配置，请改用参数或环境变量启动该成员，而不是 --config-file。",
     "problem.settings-without-file": "无法修改 {member} 的 {names}，因为这些配置属于其容器。未做任何更改。请在定义容器的位置（例如 compose 文件）修改，然后逐个重建容器。",

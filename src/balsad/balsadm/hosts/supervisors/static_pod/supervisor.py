@@ -10,9 +10,8 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 import yaml
 
@@ -135,14 +134,29 @@ class StaticPodSupervisor(ShellSupervisor):
 def read_pods(probe: Probe) -> list[EtcdServer]:
     directory = probe.text("manifests")
     pods: dict[str, EtcdServer] = {}
+    invalid = []
     for path, text in probe.read(*probe.sections["manifest"]).items():
         is_stopped = os.path.dirname(path) != directory
         manifest = f"{directory}/{os.path.basename(path).removesuffix('.stopped')}" if is_stopped else path
-        with suppress(*PARSE_ERRORS):  # such as an API server, which names etcd in its flags
+        try:
             settings = PodSettings.parse(manifest, without_start_mark(text))
             settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
             pods.setdefault(manifest, describe_server(settings, source=path, manifest=manifest, user=settings.user))
-    return [replace(pod, obstacle=_obstacle(probe, pod, list(pods.values()))) for pod in pods.values()]
+        except PARSE_ERRORS as error:  # also for an API server, which names etcd in its flags
+            is_of_etcd = "--listen-peer-urls" in text or os.path.basename(manifest) == "etcd.yaml"
+            if is_of_etcd and not isinstance(error, ValueError):  # a valid pod, but it runs another program
+                obstacle = Problem("manifest-unparsable", code=REFUSED, **describe_parse_error(path, error))
+                invalid.append(EtcdServer(name="etcd", endpoints=(), source=path, manifest=manifest, obstacle=obstacle))
+    # The kubelet ignores an invalid copy beside a valid manifest.
+    return [replace(pod, obstacle=_obstacle(probe, pod, list(pods.values()))) for pod in pods.values()] or invalid
+
+
+def describe_parse_error(path: str, error: Exception) -> dict[str, Any]:
+    """The facts for a message about a manifest. They quote nothing of it, because it may hold secrets."""
+    line, reason = 1, "not a valid pod"
+    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
+        line, reason = error.problem_mark.line + 1, str(error.problem)
+    return {"path": path, "line": line, "reason": reason, "command": f"cat -n {quote(path)}"}
 
 
 def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Problem | None:

@@ -1,0 +1,231 @@
+"""Whether Kubernetes works on this machine once its etcd does. It changes nothing, and prints kubeadm's commands.
+
+the API server's manifest is     moved away          mentioned
+                                 invalid             named, with its line
+                                 for another etcd    nothing
+otherwise                        expired certificates, or a lost address; else it is waited for until it is ready
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import re
+import socket
+import ssl
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from http import HTTPStatus
+from http.client import HTTPException, HTTPSConnection
+from pathlib import Path
+from typing import Final
+from urllib.parse import urlsplit
+
+import yaml
+from cryptography import x509
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import reason
+from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
+from balsad.balsadm.hosts.supervisors.static_pod.supervisor import describe_parse_error
+from balsad.balsadm.operations.certs import pem
+from balsad.balsadm.output.printer import Output
+
+_CERTIFICATE_FLAGS: Final = ("tls-cert-file", "etcd-certfile", "kubelet-client-certificate", "proxy-client-cert-file")
+_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf", "kubelet.conf", "admin.conf", "super-admin.conf")
+_KUBELET_FLAGS: Final = ("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet")
+_RESTART: Final = "{ pkill -9 '^kube-(apiserver|controller|scheduler)'; systemctl restart kubelet; }"
+"""Moving the manifests away does not end their pods while the kubelet cannot reach the API server."""
+_REQUEST_S: Final = 5.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _ApiServer:
+    root: Path
+    flags: Mapping[str, str]
+    port: int
+    version: str
+
+    @property
+    def address(self) -> str:
+        return self.flags.get("advertise-address", "")
+
+
+def check_control_plane(output: Output, client_urls: Sequence[str], root: Path) -> list[Finding]:
+    """`client_urls` are those of a healthy cluster's members. `root` is kubeadm's directory."""
+    manifest, own = root / "manifests/kube-apiserver.yaml", [url for url in client_urls if _is_here(hostname_of(url))]
+    try:
+        text = manifest.read_text(errors="replace")
+    except OSError as error:
+        facts = {"path": str(manifest), "reason": reason(error)}
+        is_expected = bool(own) and os.path.exists(root / "pki/apiserver.crt")
+        return [Finding(id="apiserver-unchecked", severity="info", remedy="", facts=facts)] if is_expected else []
+    if not any(_is_member(url, client_urls, own) for url in _etcd_servers(text)):
+        return []
+    try:
+        server = _parse(root, text)
+    except PARSE_ERRORS as error:
+        details = describe_parse_error(str(manifest), error)
+        return [Finding(id="apiserver-manifest", severity="error", remedy=details["command"], facts=details)]
+    new_address = next((host for host in map(hostname_of, own) if not is_loopback(host)), "NEW-ADDRESS")
+    findings = [*_lost_address(server, new_address)] or [*_expired_certificates(server)]
+    if any(finding.severity == "error" for finding in findings):
+        return findings
+    return [*findings, *_await_ready(output, server)]
+
+
+def _etcd_servers(text: str) -> list[str]:
+    """Also of a manifest that cannot be parsed."""
+    return [url for urls in re.findall(r"--etcd-servers=([^\s\"']+)", text) for url in urls.split(",")]
+
+
+def _is_member(url: str, client_urls: Sequence[str], own: Sequence[str]) -> bool:
+    with suppress(ValueError):
+        has_own_port = urlsplit(url).port in {urlsplit(other).port for other in own}
+        return url in client_urls or (has_own_port and is_loopback(hostname_of(url)))
+    return False
+
+
+def _parse(root: Path, text: str) -> _ApiServer:
+    container = yaml.safe_load(text)["spec"]["containers"][0]
+    words = [str(word) for key in ("command", "args") for word in container.get(key) or ()]
+    flags = {name: value for name, value, _, _ in unit.flags(words)}
+    version = container["image"].partition("@")[0].rpartition(":")[2]
+    return _ApiServer(root=root, flags=flags, port=int(flags.get("secure-port", "6443")), version=version)
+
+
+def _is_here(address: str) -> bool:
+    try:
+        socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET).close()
+    except OSError:
+        return False
+    return True
+
+
+# ---- causes that only the operator may remove
+
+
+def _certificate_in(path: str) -> x509.Certificate | None:
+    """In a PEM file or a kubeconfig. If it cannot be read, its component shows whether that matters."""
+    with suppress(OSError, *PARSE_ERRORS):
+        text = Path(path).read_text()
+        if path.endswith(".conf"):
+            user = yaml.safe_load(text)["users"][0]["user"]
+            data = user.get("client-certificate-data")
+            text = base64.b64decode(data).decode() if data else Path(user["client-certificate"]).read_text()
+        return pem.parse(text)[0]
+    return None
+
+
+def _has_expired(path: str) -> bool:
+    certificate = _certificate_in(path)
+    return certificate is not None and pem.expiry(certificate) < datetime.now(UTC)
+
+
+def _expired_certificates(server: _ApiServer) -> Iterator[Finding]:
+    paths = [server.flags.get(name, "") for name in _CERTIFICATE_FLAGS]
+    expired = list(filter(_has_expired, [*paths, *(str(server.root / name) for name in _KUBECONFIGS)]))
+    commands, kubelet = ["kubeadm certs renew all"], server.root / "kubelet.conf"
+    if str(kubelet) in expired:  # The kubelet renews its own certificate, but only while that is valid.
+        certificate = _certificate_in(str(kubelet))
+        assert certificate is not None
+        node = pem.common_name(certificate).removeprefix("system:node:")
+        endpoint = "".join(re.findall(r"server: https://(\S+)", kubelet.read_text())[:1])
+        options = (f"--node-name={node}", f"--control-plane-endpoint={endpoint}")
+        commands += [_move_aside(str(kubelet)), _kubeadm(server, server.address, "kubeconfig", "kubelet", *options)]
+    is_needed = any(not path.endswith("admin.conf") for path in expired)
+    if expired:
+        yield Finding(
+            id="kubernetes-certificates",
+            severity="error" if is_needed else "info",
+            remedy=" && ".join([*commands, _RESTART]),
+            facts={"files": ", ".join(map(os.path.basename, expired)), "path": str(server.root / "admin.conf")},
+        )
+
+
+def _lost_address(server: _ApiServer, new: str) -> Iterator[Finding]:
+    """Behind address translation, the advertised address is not assigned here, and works all the same."""
+    old = server.address
+    if not old or _is_here(old) or _responds(old, server.port):
+        return
+    pattern, files = rf"\b{re.escape(old)}\b", []
+    candidates = [*server.root.glob("manifests/kube-*.yaml"), *(server.root / name for name in _KUBECONFIGS)]
+    for path in (*candidates, *map(Path, _KUBELET_FLAGS)):
+        with suppress(OSError):
+            if re.search(pattern, path.read_text(errors="replace")):
+                files.append(str(path))
+    pair = [server.flags.get(name, "") for name in ("tls-cert-file", "tls-private-key-file")]
+    certificate = _certificate_in(pair[0])
+    names = [name for name in pem.names(certificate) if name != old] if certificate else []
+    commands = [
+        command_line("sed", "-i", f"s/{pattern}/{new}/g", *files),
+        *map(_move_aside, pair),
+        _kubeadm(server, new, "certs", "apiserver", f"--apiserver-cert-extra-sans={','.join(names)}"),
+        _RESTART,
+    ]
+    facts = {"old": old, "new": new, "path": str(server.root / "admin.conf")}
+    yield Finding(id="kubernetes-address", severity="error", remedy=" && ".join(commands), facts=facts)
+
+
+def _move_aside(path: str) -> str:
+    return f"mv {quote(path)} {quote(path + '.old')}"
+
+
+def _kubeadm(server: _ApiServer, address: str, *words: str) -> str:
+    """Without a version, kubeadm asks the Internet for the newest."""
+    options = (f"--apiserver-advertise-address={address}", f"--kubernetes-version={server.version}")
+    return command_line("kubeadm", "init", "phase", *words, *options)
+
+
+# ---- readiness
+
+
+def _responds(address: str, port: int) -> bool:
+    with suppress(OSError), socket.create_connection((address, port), _REQUEST_S):
+        return True
+    return False
+
+
+def _await_ready(output: Output, server: _ApiServer) -> Iterator[Finding]:
+    deadline = time.monotonic() + TIMING.wait_s
+    if failure := _why_not_ready(server):
+        output.note("kubernetes.awaits", seconds=round(TIMING.wait_s))
+    while failure and time.monotonic() < deadline:
+        time.sleep(4 * TIMING.poll_s)
+        failure = _why_not_ready(server)
+    if not failure:
+        output.say("kubernetes.ready")
+        return
+    log = "tail /var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log"
+    yield Finding(
+        id="apiserver-not-ready",
+        severity="error",
+        remedy=_RESTART.strip("{}; "),
+        otherwise=log,
+        facts={"reason": failure},
+    )
+
+
+def _why_not_ready(server: _ApiServer) -> str:
+    """Like the kubelet's probe, it does not verify the server, and sends no secret."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    with suppress(OSError, KeyError):  # needed only without anonymous requests
+        context.load_cert_chain(server.flags["kubelet-client-certificate"], server.flags["kubelet-client-key"])
+    bound = server.flags.get("bind-address", "localhost")
+    host = "localhost" if is_loopback(bound) else bound
+    try:
+        with closing(HTTPSConnection(host, server.port, timeout=_REQUEST_S, context=context)) as connection:
+            connection.request("GET", "/readyz")
+            response = connection.getresponse()
+            failed = re.findall(r"\[-\]([\w/-]+)", response.read(1 << 16).decode(errors="replace"))
+    except (OSError, HTTPException) as error:
+        return reason(error) if isinstance(error, OSError) else repr(error)
+    return "" if response.status == HTTPStatus.OK else " ".join([f"/readyz {response.status}", *failed])
