@@ -1,0 +1,106 @@
+"""`balsadm recover --kubernetes`, without a cluster file. Each check gets a new StatefulSet with Bitnami's hook.
+
+On the node: `python -m tests.operator.scenario_pod_recover CHECK+CHECK... DIRECTORY`.
+"""
+
+import os
+import pty
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+from tests.kit.pods.cluster import BALSADM, HELPER_IMAGE, pod_cluster
+from tests.kit.random_operator.oracle import RequestFailed, encode
+from tests.kit.waiting import wait_until
+
+
+def recover(cluster):
+    """In a terminal. The operator agrees to each plan, and names the survivor if asked. Returns the output."""
+    name, (near, far), text = f"{cluster.namespace}/etcd", pty.openpty(), ""
+    command = [BALSADM, "recover", f"--kubernetes={name}", f"--helper-image={HELPER_IMAGE}"]
+    with subprocess.Popen(command, env=cluster.environment, stdin=far, stdout=far, stderr=far) as process:
+        os.close(far)
+        with suppress(OSError):  # the terminal is closed
+            while chunk := os.read(near, 1 << 16).decode(errors="replace"):
+                print(chunk, end="")
+                text += chunk
+                if text.endswith("> "):
+                    os.write(near, f"{name if name in text.splitlines()[-2] else 'etcd-2'}\n".encode())
+        os.close(near)
+    assert process.returncode == 0, f"exit code {process.returncode}"
+    assert not (defect := cluster.oracle.defect()), defect
+    assert cluster.oracle.names() == sorted(cluster.pods) and not cluster.leftovers()
+    return text
+
+
+def lose_volumes(cluster, *names):
+    for name in names:
+        cluster.pods[name].erase_data()
+    cluster.kubectl(
+        "delete", "--grace-period=1", *(f"{kind}{name}" for kind in ("pvc/data-", "pod/") for name in names)
+    )
+
+
+def one_volume(cluster):
+    lose_volumes(cluster, "etcd-1")
+    recover(cluster)
+
+
+def two_volumes(cluster):
+    lose_volumes(cluster, "etcd-0", "etcd-1")
+    recover(cluster)
+
+
+def removed_by_hook(cluster):
+    """With only one other member, the start script does not add a member again."""
+    for name in ("etcd-0", "etcd-1"):
+        wait_until(
+            lambda name=name: not subprocess.call(["kubectl", "-n", cluster.namespace, "exec", name, "--", "prestop"]),
+            interval_s=2,
+        )
+    recover(cluster)
+
+
+def damaged_db(cluster):
+    cluster.pods["etcd-1"].damage_data(keeps_log=True)
+    recover(cluster)
+
+
+def wrong_member_id(cluster):
+    (cluster.pods["etcd-1"].volume / "data/member_id").write_text("\n")
+    cluster.pods["etcd-1"].signal(signal.SIGKILL)
+    assert "member_id" in recover(cluster)
+
+
+def quota(cluster):
+    with suppress(RequestFailed):
+        for _ in range(1000):
+            cluster.oracle.call(cluster.oracle.addresses()[0], "kv/put", key=encode("app/a"), value=encode("x" * 10**5))
+    assert "recover space" in recover(cluster)
+
+
+def scaled_to_one(cluster):
+    cluster.kubectl("scale", "statefulset/etcd", "--replicas=1")
+    cluster.kubectl("wait", "--for=delete", "pod/etcd-1", "pod/etcd-2", "--timeout=120s")
+    flags = (f"--kubernetes={cluster.namespace}/etcd", f"--helper-image={HELPER_IMAGE}")
+    output = cluster.balsadm("recover", *flags, "--yes", code=None)
+    if output["code"]:  # or the hook has removed both members
+        subprocess.run(output["next"][0], shell=True, env=cluster.environment, check=True)
+        cluster.balsadm("recover", *flags, "--yes")
+    cluster.write("etcd-0")
+
+
+def main():
+    for name in sys.argv[1].split("+"):
+        print(f"== {name}")
+        with pod_cluster("hook", Path(sys.argv[2], name)) as cluster:
+            wait_until(lambda: all((pod.volume / "data/member_id").exists() for pod in cluster.pods.values()))
+            cluster.write("etcd-2")
+            globals()[name](cluster)
+    print("passed")
+
+
+if __name__ == "__main__":
+    main()
