@@ -9,7 +9,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Final
 
-from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.problem import FAILED, PARTLY, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
@@ -74,6 +74,7 @@ def _run_subcommand(context: Context) -> int:
         ):
             context.check_arguments()
             _call(context, getattr(import_module(module), function))
+        _list_statefulsets(context)
     except KeyboardInterrupt:
         context.output.fail(Problem("interrupted", code=PARTLY))
     except Exit as ended:  # standard output cannot be written, which has been reported
@@ -86,6 +87,17 @@ def _run_subcommand(context: Context) -> int:
         adapt_for_old_guard(context)
     context.output.finish()
     return context.output.code
+
+
+def _list_statefulsets(context: Context) -> None:
+    """If nothing has named a cluster, and no member was found on this machine."""
+    connection, output = vars(context.session).get("connection"), context.output
+    if context.name not in ("recover", "doctor", "status") or output.code != FAILED or output.result.get("members"):
+        return
+    if connection is not None and not connection.has_endpoints and connection.detected is None:
+        from balsad.balsadm.kubectl.candidates import candidate_findings
+
+        output.report(*candidate_findings(context.name))
 
 
 def _call(context: Context, function: Callable[[Context], None]) -> None:

@@ -38,6 +38,7 @@ from balsad.balsadm.hosts.supervisors.static_pod.supervisor import describe_pars
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.output.printer import Output
 
+_ROOT: Final = Path("/etc/kubernetes")
 _CERTIFICATE_FLAGS: Final = ("tls-cert-file", "etcd-certfile", "kubelet-client-certificate", "proxy-client-cert-file")
 _KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf", "kubelet.conf", "admin.conf", "super-admin.conf")
 _KUBELET_FLAGS: Final = ("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet")
@@ -58,8 +59,10 @@ class _ApiServer:
         return self.flags.get("advertise-address", "")
 
 
-def check_control_plane(output: Output, client_urls: Sequence[str], root: Path) -> list[Finding]:
+def check_control_plane(output: Output, client_urls: Sequence[str], root: Path = _ROOT) -> list[Finding]:
     """`client_urls` are those of a healthy cluster's members. `root` is kubeadm's directory."""
+    if not os.path.isdir(root):
+        return []
     manifest, own = root / "manifests/kube-apiserver.yaml", [url for url in client_urls if _is_here(hostname_of(url))]
     try:
         text = manifest.read_text(errors="replace")
@@ -201,7 +204,7 @@ def _await_ready(output: Output, server: _ApiServer) -> Iterator[Finding]:
         time.sleep(4 * TIMING.poll_s)
         failure = _why_not_ready(server)
     if not failure:
-        output.say("kubernetes.ready")
+        output.note("kubernetes.ready")
         return
     log = "tail /var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log"
     yield Finding(

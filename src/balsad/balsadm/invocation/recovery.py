@@ -20,6 +20,7 @@ from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
+from balsad.balsadm.doctor.control_plane import check_control_plane
 from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.hosts.stored_copies import fetched
 from balsad.balsadm.invocation.context import Context
@@ -102,6 +103,9 @@ class Recovery:
             self._forget_answers(situation)
             report, situation = self._settled()
         self.output.result["situation"] = situation.id.value
+        if situation.id is SituationId.HEALTHY and self.session.connection.statefulset is None:
+            urls = [url for member in report.facts.members for url in member.client_urls]
+            report = replace(report, findings=[*report.findings, *check_control_plane(self.output, urls)])
         self.dialog.conclude(report, has_changed=bool(self.steps))
         if self.answers.source and not self.has_used_source:
             raise Problem("source-unused", code=REFUSED, source=self.answers.source)
@@ -117,7 +121,7 @@ class Recovery:
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
-        depth = replace(depth, may_prompt=True, expects_ssh=True)
+        depth = replace(depth, may_prompt=True, expects_ssh=True, starts_helpers=True)
         report = examine(self.context, (*_CHECKS, *_ALSO_REPORTED), depth=depth)
         if report.failure is not None and report.failure.code == USAGE and not report.members:
             raise report.failure
@@ -262,7 +266,8 @@ class Recovery:
             waiting = [
                 item for item in survey.facts.members if item.name in names and item.health is not Health.HEALTHY
             ]
-            has_exited = any(not item.host.is_running for item in waiting) and elapsed_s >= TIMING.quiet_s
+            exited = [item for item in waiting if (item.crashes if item.host.is_pod else not item.host.is_running)]
+            has_exited = bool(exited) and elapsed_s >= TIMING.quiet_s
             are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
             if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
                 return

@@ -83,6 +83,8 @@ class Depth:
     """Also read the data of stopped members, and visit the hosts of healthy ones."""
     expects_ssh: bool = False
     """Whether other machines are visited even if the cluster is healthy and not in the cluster file."""
+    starts_helpers: bool = False
+    """Whether helper pods may be started to read the volumes of pods that do not run."""
     asks_former: bool = False
     """Whether to look for a rival at the addresses of former members."""
     deadline_s: float = 15.0
@@ -341,7 +343,14 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")
     peer_urls = frozenset(url for member in facts.members for url in member.peer_urls)
     examiner = HostExaminer(
-        texts=sources.output.text, cluster_id=cluster_id, peer_urls=peer_urls, reads_data=depth.is_thorough
+        texts=sources.output.text,
+        cluster_id=cluster_id,
+        peer_urls=peer_urls,
+        reads_data=depth.is_thorough,
+        has_quorum=facts.has_quorum,
+        announce_helper=(lambda pod: sources.output.note("pods.reads-volume", pod=pod))
+        if depth.starts_helpers
+        else None,
     )
     # A member that has never started has no name in the member list.
     recorded = {known.peer_urls: known.name for record in session.recorded for known in record.members}
@@ -385,11 +394,22 @@ def _announce(sources: Sources, depth: Depth, urls: Sequence[str]) -> None:
             sources.output.status("survey.waiting", hosts=", ".join(hosts), seconds=round(depth.deadline_s))
 
 
+def _is_hidden_and_stopped(member: MemberFacts) -> bool:
+    return (
+        member.health is Health.UNREACHABLE and member.host.access is HostAccess.EXAMINED and not member.host.is_running
+    )
+
+
 def _with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
     members = tuple(
         replace(member, host=visit.evidence, start=visit.start) if (visit := visits.get(member.name)) else member
         for member in facts.members
     )
+    if any(map(_is_hidden_and_stopped, members)):
+        members = tuple(
+            replace(item, health=Health.STOPPED) if _is_hidden_and_stopped(item) else item for item in members
+        )
+        facts = replace(facts, state=LOWERED_STATES.get(facts.state, facts.state))
     diagnoses = tuple(visit.diagnosis for visit in visits.values() if visit.diagnosis is not None)
     unreached = (HostAccess.UNREACHABLE, HostAccess.DENIED, HostAccess.CHANGED_KEY)
     unread = [

@@ -25,7 +25,7 @@ class HostAccess(StrEnum):
     UNCLEAR = "unclear"
     """It has a shell, but the member's installation could not be confirmed."""
     UNMANAGED = "unmanaged"
-    """k3s, RKE2 or Talos runs the member."""
+    """A distribution runs the member, and has no unit on the host that could be examined."""
 
 
 class DataState(Enum):
@@ -60,7 +60,7 @@ class HostEvidence:
     is_refused: bool = False
     """Whether only the access has failed, so that nothing suggests that the host is lost."""
     is_pod: bool = False
-    """Its files are not read, because that would start a helper, and Kubernetes starts it by itself."""
+    """Only `recover` reads its files, because that starts a helper pod."""
     is_running: bool = False
     has_failed: bool = False
     """Whether its last run ended with a fatal error."""

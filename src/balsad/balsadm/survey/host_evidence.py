@@ -7,7 +7,7 @@ now; otherwise the member counts as one that has failed, and starting it again s
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
@@ -27,9 +27,11 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files, require_rejoins
+from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.transport.logins import sudo_refusal
-from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing, machine_of
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostSkipped, HostUnreachable, SshMissing, machine_of
+from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.survey import obstacles
 from balsad.balsadm.survey.data.positions import read_positions
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
@@ -68,6 +70,9 @@ class HostExaminer:
     """Of all members."""
     reads_data: bool
     """Whether to read the log and the database of a stopped member, which takes seconds."""
+    announce_helper: Callable[[str], None] | None = None
+    """Receives the name of a pod before a helper pod is started to read its volume. Without it, no volume is read."""
+    has_quorum: bool = False
 
     def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> Visit:
         """Raises no Problem: what could not be examined is part of the evidence."""
@@ -86,11 +91,19 @@ class HostExaminer:
 
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
         host = installation.host
-        if installation.installer.owns_files:
+        if installation.service is not None:
+            host = installation.host_with_data()
+            process = installation.running or find_embedded_server(machine_of(host), host.name, host.data_dir)
+            installation = replace(installation, host=host, running=process, next_start=None)
+        elif installation.installer.owns_files:
             evidence = HostEvidence(access=HostAccess.UNMANAGED, host=host.place, reason=installation.installer.value)
             start = start_command(installation.installer, host)
             return Visit(evidence=evidence, installation=installation, start=start)
-        is_serving = member.health in (Health.HEALTHY, Health.UNREACHABLE)
+        is_serving = member.health is Health.HEALTHY or (
+            member.health is Health.UNREACHABLE and not _is_down(installation)
+        )
+        if host.pod and self.announce_helper and not is_serving and installation.problem is None:
+            supervisor_of(host).has_files_in_use()  # waits until a container that is starting has crashed or lasted
         diagnosis = None
         if not is_serving and (installation.server is not None or installation.problem is None):
             diagnosis = diagnose_member(host, self.texts)
@@ -118,6 +131,8 @@ class HostExaminer:
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         is_running = diagnosis.running and not (diagnosis.is_fatal and not member.health.is_running)
+        if installation.service is not None:  # the unit runs more than etcd
+            is_running = installation.running is not None
         evidence = replace(
             evidence,
             is_running=is_running,
@@ -140,7 +155,10 @@ class HostExaminer:
             return HostEvidence()
         if host.pod:
             reason = self.texts.reason(problem.id, problem.facts)
-            return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, is_pod=True, reason=reason)
+            evidence = HostEvidence(access=HostAccess.UNCLEAR, host=host.place, is_pod=True, reason=reason)
+            with suppress(Problem):
+                evidence = replace(evidence, log_command=supervisor_of(host).log_command())
+            return evidence
         if isinstance(problem, HostUnreachable | SshMissing) or (isinstance(problem, PermissionMissing) and host.ssh):
             return self._without_access(host, problem)
         is_remote = bool(host.ssh) or not all(is_loopback(hostname_of(url)) for url in host.peer_urls)
@@ -178,10 +196,12 @@ class HostExaminer:
                 is_foreign = found.data is DataState.OUTDATED  # files that are being written may only seem damaged
                 evidence = found if is_foreign else replace(evidence, revision=found.revision, log_end=found.log_end)
                 evidence = replace(evidence, position=found.position)
-        if host.pod:  # its files and its network are not reached without starting a helper
+        if host.pod:  # its settings and its network are Kubernetes' matter
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
         obstacle = None if is_repairable else obstacles.full_disk(host, is_logged=message == "disk-full")
+        if installation.service is not None:  # the distribution writes the settings at each start
+            return replace(evidence, obstacle=obstacle)
         if obstacle is None and not evidence.is_running:
             if addresses := self._lost_address(installation):
                 if any(hostname_of(url) in addresses for url in member.peer_urls):  # the host has not moved
@@ -204,6 +224,15 @@ class HostExaminer:
             evidence = self._read_files(evidence, member, host)
             if evidence.data in (DataState.MISSING, DataState.DAMAGED) and not evidence.revision:
                 evidence = replace(evidence, other_data_dir=obstacles.data_nearby(host))
+        elif self.announce_helper is not None:
+            self.announce_helper(host.pod)
+            try:
+                evidence = self._read_files(evidence, member, host)
+                # A replacement puts it right, but needs a quorum. Without one, the data may be the best there is.
+                if evidence.data is DataState.PRESENT and self.has_quorum and (path := wrong_id_file(host, member.id)):
+                    return replace(evidence, data=DataState.OUTDATED, reason=self.texts("evidence.id-file", path=path))
+            except FilesInUse:
+                return replace(evidence, is_running=True)
         if evidence.data in (DataState.PRESENT, DataState.UNKNOWN) and message in _OF_DAMAGE | _OF_OUTDATED_DATA:
             data = DataState.DAMAGED if message in _OF_DAMAGE else DataState.OUTDATED
             return replace(evidence, data=data, reason=self.texts(f"means.{message}"))
@@ -289,6 +318,14 @@ def _with_deleted_files(evidence: HostEvidence, installation: Installation) -> H
             raise
         return replace(evidence, deleted_path=str(problem.facts["path"]))
     return evidence
+
+
+def _is_down(installation: Installation) -> bool:
+    """For a member whose client URL does not lead to it from here, such as one that serves only on loopback."""
+    if installation.problem is not None or installation.running is not None:
+        return False
+    supervisor = supervisor_of(installation.host)
+    return installation.service is not None or (supervisor.starts_stored_settings and not supervisor.state().running)
 
 
 def _is_unreachable(installation: Installation) -> bool:

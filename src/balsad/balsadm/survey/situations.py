@@ -192,7 +192,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A lost member was removed, and its new host is known",
             "`member add`",
         ),
-        TableRule(members.removed, (Id.REMOVED,), "This machine's member is not listed", "`recover member`"),
+        TableRule(members.removed, (Id.REMOVED,), "This machine's member, or a pod, is not listed", "`recover member`"),
         TableRule(members.full_disks, (Id.DISK_FULL,), "The disk of a serving member is full", "Free space there"),
     ),
     Stage.LAST: (

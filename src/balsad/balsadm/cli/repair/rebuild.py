@@ -14,6 +14,8 @@ from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal, new_stamp
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
 from balsad.balsadm.cli.repair.damaged_data import salvage_member
@@ -25,7 +27,7 @@ from balsad.balsadm.history.sources import snapshot_file
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
-from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH, Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
@@ -148,6 +150,21 @@ def _request(context: Context) -> RebuildRequest:
         origin=_origin(context),
         ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
         needs_outage=context.name in ("recover quorum", "recover data"),
+        export=_export_command(context),
+    )
+
+
+def _export_command(context: Context) -> str:
+    """A time becomes its revision, because `2h` would mean another point by then."""
+    origin, source = _origin(context), context.flag("from") or "".join(context.args) or "latest"
+    if origin.is_member:
+        return ""
+    point = [origin.backup, f"--at={origin.revision}"] if origin.backup and context.flag("at") else [source]
+    if is_scratch_file(source):  # `recover` has fetched it from another host
+        point = ["SNAPSHOT"]
+    flags = context.given("target", "target-option", "identity", "timeline")
+    return context.session.for_this_cluster(
+        command_line("balsadm", "restore", *point, *flags, "--to-file", SNAPSHOT_PATH)
     )
 
 

@@ -28,8 +28,8 @@ from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of, with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation, reinspect
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
-from balsad.balsadm.hosts.model.installers import ClusterNames, Task
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.placement import fingerprint
@@ -40,6 +40,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
+from balsad.balsadm.operations.recover.distribution_procedure import refuse_distribution
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data, with_applied_log
 from balsad.balsadm.operations.recover.new_data import series_on_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
@@ -66,6 +67,8 @@ class RebuildRequest:
     ca_keys: Sequence[KeyFile]
     needs_outage: bool
     """Whether the command is refused while the cluster has a quorum."""
+    export: str = ""
+    """The command that writes the source as a snapshot file, unless that is a member."""
 
 
 @dataclass(kw_only=True)
@@ -295,13 +298,15 @@ class RebuildPlanner:
         unlisted = [member for member in voters if stopped.isdisjoint((*member.peer_urls, *member.client_urls))]
         return unlisted if len(unlisted) >= quorum_of(len(voters)) else []
 
-    def _names(self) -> ClusterNames:
-        members = [member for member in self._found.members if member.name not in self.request.gone]
-        addresses = {member.name: hostname_of(member.peer_urls[0]) for member in members}
+    def _refuse_distribution(self, members: Sequence[KnownMember]) -> None:
+        settings = self.session.connection.host_settings
         reporter = newest(self._roster.responses, self.session.recorded_id)
-        responding = next((member.name for member in members if reporter and member.id == reporter.told_by), "")
-        survivor = addresses.get(self.request.source or responding, "")
-        return ClusterNames(addresses=tuple(addresses.values()), survivor=survivor)
+        refuse_distribution(
+            on_all(members, lambda member: inspect_installation(member, settings(member.name))),
+            export=self.request.export,
+            chosen=self.request.source,
+            responding=next((member.name for member in members if reporter and member.id == reporter.told_by), ""),
+        )
 
     def _find_hosts(self, members: Sequence[KnownMember]) -> list[MemberHost]:
         """All hosts that cannot be reached are named at once."""
@@ -328,9 +333,9 @@ class RebuildPlanner:
             day = date.fromtimestamp(expiry).isoformat()
             raise Problem("certificate-ended", code=REFUSED, name=member.name, date=day)
         try:
-            return installation.require_control(
-                Task.RECOVER_QUORUM if request.needs_outage else Task.RESTORE, self._names()
-            )
+            if installation.installer.owns_files:
+                self._refuse_distribution([known for known in self._found.members if known.name not in request.gone])
+            return installation.require_control(Task.RESTORE)
         except HostUnreachable as problem:
             raise self._host_silent(problem, member.name) from problem
 

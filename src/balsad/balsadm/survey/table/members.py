@@ -111,6 +111,10 @@ def replacements(case: Case) -> Iterator[Situation]:
 
 
 def removed(case: Case) -> Iterator[Situation]:
+    """A StatefulSet says which members there should be. On a host, only the operator knows."""
+    for name in (finding.about for finding in case.facts.replica_findings if finding.id == "pod-not-member"):
+        if name not in case.answers.gone:
+            yield repaired_by(RecoverMember(name), SituationId.REMOVED, name)
     if (member := case.facts.removed_here) is not None and member.name not in case.answers.gone:
         yield offered(RecoverMember(member.name, member.peer_urls[0]), SituationId.REMOVED, member.name)
 

@@ -60,4 +60,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.pod-not-member": "The pod {about} is not a member of the cluster: its pre-stop hook has removed it, or the StatefulSet was scaled up. Unless it is joining by itself, add it:",
     "finding.scaled-down": "The StatefulSet {about} has too few replicas, so these members have no pod: {members}. Scale it back up. To shrink a cluster that has a quorum, use `balsadm member remove NAME --gone` instead.",
     "problem.pods-being-replaced": "Kubernetes is about to replace these pods, in a rollout or an eviction: {pods}. Stopping a member at the same time could cost the quorum. Wait until they are replaced.",
+    "pods.reads-volume": "Starting a helper pod to read the volume of {pod}.",
+    "evidence.id-file": "{path} does not have the member's ID, so the chart's start script fails",
 }

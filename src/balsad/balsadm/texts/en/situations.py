@@ -85,7 +85,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.interrupted": "If it cannot finish: {command}",
     "situation.interrupted-absent": "The interrupted operation may need the hosts of {members}. If they can come back, start them, then finish it:",
     "otherwise.interrupted-absent": "If they are lost for good: {command}",
-    "situation.not-startable": "The settings of the member on this machine are missing. {reason} Or name another member with --endpoints.",
+    "situation.not-startable": "The settings of the member on this machine are missing or invalid. {reason} Or name another member with --endpoints.",
     "situation.not-found": "No member was found on this machine, at the endpoints or in the record. Run balsadm with sudo on a member's host. From a laptop or a bastion, name one member with --endpoints https://HOST:2379; ssh access to the hosts is enough.",
     "situation.two-histories": "There are two histories: {ours} at revision {revision}, and {members} at revision {other_revision}. Only one can be kept, and the writes that only the other has are lost. To keep that of {first}:",
     "otherwise.two-histories": "To see what keeping the other would lose: {command}",

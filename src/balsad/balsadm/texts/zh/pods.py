@@ -60,4 +60,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.pod-not-member": "Pod {about} 不是集群的成员：它已被 pre-stop 钩子移除，或 StatefulSet 刚刚扩容。如果它没有自行加入，请添加它：",
     "finding.scaled-down": "StatefulSet {about} 的副本数不足，以下成员没有 Pod：{members}。请恢复副本数。如果要缩小仍有多数派的集群，请改用 `balsadm member remove NAME --gone`。",
     "problem.pods-being-replaced": "Kubernetes 即将因滚动更新或驱逐而替换这些 Pod：{pods}。此时停止成员可能导致失去多数派。请等待替换完成。",
+    "pods.reads-volume": "正在启动辅助 Pod 以读取 {pod} 的卷。",
+    "evidence.id-file": "{path} 中不是该成员的 ID，因此 chart 的启动脚本会失败",
 }

@@ -11,6 +11,7 @@ from typing import Final
 
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.evidence import member_id_in_wal
+from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of
@@ -29,6 +30,13 @@ def is_chart(host: MemberHost) -> bool:
 def has_hook(host: MemberHost, container: Resource) -> bool:
     command = container.get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command", ())
     return is_chart(host) and len(command) == 1 and os.path.basename(command[0]).startswith("prestop")
+
+
+def wrong_id_file(host: MemberHost, member_id: str) -> str:
+    """The path of the file `member_id` if it is empty or has another ID; otherwise nothing."""
+    path = f"{host.data_dir}/member_id"
+    text = read_file(machine_of(host), path) if is_chart(host) else None
+    return "" if text is None or text.strip() == member_id else path
 
 
 def disarm_hook(host: MemberHost) -> None:

@@ -129,14 +129,14 @@ class PodSupervisor(Supervisor):
         return MemberState(is_running, description)
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
-        """While a container waits for its next start, Kubernetes returns the log of its last run."""
+        """That of its last complete run, if it keeps crashing. Kubernetes returns that while the container waits."""
         pod = self._pod()
         if pod is None or self._helpers.lost_node(pod):
             return []
         container = self._statefulset.container(pod)["name"]
-        return self._statefulset.api.text(
-            f"pods/{self._pod_name}/log?container={container}&tailLines={lines}"
-        ).splitlines()
+        path, api = f"pods/{self._pod_name}/log?container={container}&tailLines={lines}", self._statefulset.api
+        is_restarting = self._statefulset.running_container(pod) and self._statefulset.crashes(pod)
+        return ((api.text(f"{path}&previous=true") if is_restarting else "") or api.text(path)).splitlines()
 
     def log_command(self) -> str:
         return self._statefulset.log_command(self._pod_name, f"--tail={LOG_LINES}")
@@ -189,7 +189,12 @@ class PodSupervisor(Supervisor):
         pod = self._pod()
         if pod is None and not self._would_be_recreated():
             self._create_pod()
-        if pod is None or not is_held(pod):
+        if pod is None:
+            return
+        if not is_held(pod):  # No pre-stop hook runs while the container waits.
+            is_waiting = self._statefulset.crashes(pod) and not self._statefulset.running_container(pod)
+            if is_waiting and self._would_be_recreated():
+                self._statefulset.api.delete_pod(pod)
             return
         if self._would_be_recreated():
             self._statefulset.api.delete_pod(pod)
