@@ -216,6 +216,30 @@ def test_a_copy_of_the_manifest_is_refused_with_a_command_that_helps() -> None:
     assert inspect().require_control(Task.RESTART).manifest == MANIFEST
 
 
+def test_a_manifest_that_cannot_be_parsed_is_named_with_its_line() -> None:
+    install({MANIFEST: "spec:\n  containers:\n  - command:\n    - etcd\n   - --name=m1\n"})
+
+    problem = inspect().problem
+
+    assert (problem.id, problem.facts["path"], problem.facts["line"]) == ("manifest-unparsable", MANIFEST, 5)
+
+
+def test_the_reset_of_k3s_has_the_settings_of_its_unit_but_no_secret() -> None:
+    unit = "/etc/systemd/system/k3s-edge.service"
+    flags = "--node-name edge --token secret --server https://localhost:6443 -d /srv/k3s --node-label 'a=b c' --debug"
+    install(
+        {unit: f"[Service]\nEnvironmentFile=-{unit}.env\nExecStart=/bin/true server {flags}\n", f"{unit}.env": "A=b"}
+    )
+
+    with pytest.raises(Problem) as raised:
+        inspect().require_control(Task.RECOVER_QUORUM)
+
+    command = "/bin/true server --node-name=edge -d=/srv/k3s '--node-label=a=b c' --debug --cluster-reset"
+    assert raised.value.facts["reset"] == f"(set -a; . {unit}.env; unset K3S_URL RKE2_URL; {command})"
+    assert inspect().host_with_data().data_dir == "/srv/k3s/server/db/etcd"
+    assert raised.value.facts["unit"] == "k3s-edge"
+
+
 @pytest.mark.parametrize("distribution", ["k3s", "rke2"])
 def test_a_distribution_is_recognized_before_an_unused_unit(distribution: str) -> None:
     install({UNIT: PLAIN, f"/var/lib/rancher/{distribution}/server/token": ""})

@@ -62,6 +62,6 @@ def inspect(url: str = PEER, member_id: str = "", **settings: str) -> Installati
 def empty_host() -> Iterator[None]:
     sh("""rm -rf /etc/systemd/system/etcd* /etc/systemd/system/app* /etc/systemd/system/kubelet.service \
         /lib/systemd/system/etcd.service /etc/init.d/etcd /etc/default/etcd /etc/etcd /etc/kubernetes/* /srv/* \
-        /var/lib/rancher /run/balsadm /etc/sudoers.d/deploy; mkdir -p /srv""")
+        /var/lib/rancher /etc/systemd/system/k3s* /run/balsadm /etc/sudoers.d/deploy; mkdir -p /srv""")
     yield
     sh("systemctl kill -s KILL 'etcd*'; systemctl stop 'etcd*' 'app*'; systemctl reset-failed", check=False)

@@ -92,7 +92,8 @@ def _run_subcommand(context: Context) -> int:
 def _list_statefulsets(context: Context) -> None:
     """If nothing has named a cluster, and no member was found on this machine."""
     connection, output = vars(context.session).get("connection"), context.output
-    if context.name not in ("recover", "doctor", "status") or output.code != FAILED or output.result.get("members"):
+    has_members = output.result.get("members") or output.result.get("situation", "not-found") != "not-found"
+    if context.name not in ("recover", "doctor", "status") or output.code != FAILED or has_members:
         return
     if connection is not None and not connection.has_endpoints and connection.detected is None:
         from balsad.balsadm.kubectl.candidates import candidate_findings

@@ -405,7 +405,7 @@ def _with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
         replace(member, host=visit.evidence, start=visit.start) if (visit := visits.get(member.name)) else member
         for member in facts.members
     )
-    if any(map(_is_hidden_and_stopped, members)):
+    if facts.state is not None and any(map(_is_hidden_and_stopped, members)):
         members = tuple(
             replace(item, health=Health.STOPPED) if _is_hidden_and_stopped(item) else item for item in members
         )

@@ -87,7 +87,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "still-full": ("balsadm recover space",),
     "forces-new-cluster": ("balsadm restart --unset force-new-cluster",),
     "nothing-to-salvage": ("balsadm restore latest",),
-    "salvage-loss": ("balsadm restore latest", "{command}"),
+    "salvage-loss": ("{command}",),
     "goal-not-upgraded": ("balsadm upgrade",),
     "member-held-back": ("balsadm upgrade --rollback", "balsadm upgrade --finalize"),
 }

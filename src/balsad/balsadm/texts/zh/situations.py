@@ -85,7 +85,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.interrupted": "如果无法完成：{command}",
     "situation.interrupted-absent": "被中断的操作可能需要 {members} 的主机。如果它们能够恢复，请先启动它们，再完成该操作：",
     "otherwise.interrupted-absent": "如果它们已永久丢失：{command}",
-    "situation.not-startable": "本机成员的配置缺失。{reason} 也可以用 --endpoints 指定其他成员。",
+    "situation.not-startable": "本机成员的配置缺失或无效。{reason} 也可以用 --endpoints 指定其他成员。",
     "situation.not-found": "在本机、端点和记录中都没有找到成员。请在成员的主机上用 sudo 运行 balsadm。在笔记本或堡垒机上，请用 --endpoints https://HOST:2379 指定一个成员；只需能通过 ssh 登录各主机。",
     "situation.two-histories": "存在两份历史：{ours} 的修订版本为 {revision}，{members} 的修订版本为 {other_revision}。只能保留其中一份，仅存在于另一份中的写入将会丢失。保留 {first} 的历史：",
     "otherwise.two-histories": "查看保留另一份会丢失什么：{command}",
