@@ -140,6 +140,14 @@ def new_address():
     assert "kubernetes-address" in follow_advice()
 
 
+def running_api_server():
+    """The kubelet waits for the API server, which waits for etcd. Only a restart of the kubelet would end that."""
+    kubelet = shell("pidof kubelet").stdout
+    assert shell("balsadm recover reset --yes").returncode == 0
+    assert shell("pidof kubelet").stdout == kubelet
+    follow_advice()
+
+
 def unparsable_manifest():
     text = MANIFEST.read_text()
     with reboot():

@@ -27,7 +27,7 @@ def recover(cluster):
                 print(chunk, end="")
                 text += chunk
                 if text.endswith("> "):
-                    os.write(near, f"{name if name in text.splitlines()[-2] else 'etcd-2'}\n".encode())
+                    os.write(near, b"yes\n" if "yes" in text.splitlines()[-2] else b"etcd-2\n")
         os.close(near)
     assert process.returncode == 0, f"exit code {process.returncode}"
     assert not (defect := cluster.oracle.defect()), defect

@@ -60,3 +60,23 @@ def test_access_and_refusals(tmp_path):
 @pytest.mark.parametrize("first", [0, 5, 10, 15])
 def test_the_random_operator(first, tmp_path):
     run_on_node(tmp_path, "tests.kit.random_operator.pods", f"{first}-{first + 4}")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    "checks", ["one_volume+two_volumes+damaged_db", "removed_by_hook+wrong_member_id+quota+scaled_to_one"]
+)
+def test_one_recover_repairs_a_statefulset_without_a_cluster_file(checks, tmp_path):
+    run_on_node(tmp_path, "tests.operator.scenario_pod_recover", checks)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    "checks",
+    [
+        "running_api_server+torn_wal+damaged_db+deleted_data",
+        "unparsable_manifest+quota+expired_certificates+new_address",
+    ],
+)
+def test_kubernetes_works_after_recover_and_what_it_prints(checks, tmp_path):
+    run_on_node(tmp_path, "tests.operator.scenario_control_plane", checks)

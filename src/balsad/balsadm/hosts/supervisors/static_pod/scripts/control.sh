@@ -5,6 +5,8 @@
 # meanwhile. A changed annotation makes it another pod.
 # A kubelet that has not reached the API server since its own start, as after a reboot with a broken etcd, ends no pod
 # and does not start its successor. It reads the manifests every 20 s. Restarting it leaves all containers running.
+# Before it starts a pod, the kubelet deletes and creates that pod's mirror in the API server. Without etcd, each of
+# these requests hangs for 34 s. If its connection is closed, the request fails at once, and the kubelet continues.
 
 stopped_path() { directory=${manifest%/*}; printf '%s\n' "${directory%/*}/${manifest##*/}.stopped"; }
 annotate() {
@@ -29,6 +31,18 @@ annotate() {
 }
 has_kubelet() { [ -n "$kubelet" ] && [ "$manifests" = "${manifest%/*}" ]; }
 has_new_pod() { is_open || find /var/log/pods/*etcd* -maxdepth 1 -newer "$manifest" 2> /dev/null | grep -q .; }
+close_api_connections() {
+    port=$(sed -n 's|^ *server: https://.*:\([0-9][0-9]*\)/*$|\1|p' "$kubeconfig" | head -n 1)
+    ss -tnp state established "( dport = :${port:-443} )" | awk '/"kubelet"/ { print $3, $4 }' |
+        while read -r own peer; do ss -K -t src "$own" dst "$peer"; done
+}
+await_new_pod() {
+    for _ in 1 2 3 4 5 6 7 8 9 10 11 12; do
+        if wait_for has_new_pod 2; then return; fi
+        close_api_connections > /dev/null 2>&1 || :
+    done
+    return 1
+}
 stop_pod() {
     if [ -e "$manifest" ]; then mv "$manifest" "$(stopped_path)"; fi
     if [ -n "$pid" ] && has_kubelet && ! wait_for has_exited 25; then kill "$pid" || :; fi
@@ -44,8 +58,9 @@ start_pod() {
     fi
     rm -f "$stopped.new"
     mv "$stopped" "$manifest"
-    if grep -q " $start_mark\$" "$manifest" && has_kubelet && ! wait_for has_new_pod 25; then
-        systemctl try-restart kubelet || rc-service kubelet restart || :
+    if grep -q " $start_mark\$" "$manifest" && has_kubelet; then
+        kubeconfig=$(kubelet_flag kubeconfig)
+        await_new_pod || { { systemctl try-restart kubelet || rc-service kubelet restart; } && await_new_pod; } || :
     fi
 }
 stop_etcd() { stop_pod; }
