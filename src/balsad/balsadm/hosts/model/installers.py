@@ -99,7 +99,7 @@ _PATHS: Final = {
     "/etc/ssl/etcd/ssl/": Installer.KUBESPRAY,
 }
 _JOIN_PORTS: Final = {Installer.K3S: 6443, Installer.RKE2: 9345}
-SNAPSHOT_PATH: Final = "/root/etcd-restore.db"
+SNAPSHOT_PATH: Final = "/var/lib/etcd-restore.db"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
