@@ -202,6 +202,8 @@ class Recovery:
         step = DelegatedContext(self.context, make_root(), action.arguments, _OWN_FLAGS)
         self.dialog.announce(situation, action)
         step.run()
+        if situation.id is SituationId.REMOVED and any(item["id"] == "plan-changed" for item in step.output.findings):
+            return  # A pod may join by itself once enough members serve. The next survey shows it.
         self.output.adopt(step.output)
         self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})
         self._reconnect(report)
