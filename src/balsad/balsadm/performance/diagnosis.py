@@ -1,4 +1,4 @@
-"""From a sample to the causes of slowness, the most likely first. docs/guides/slow-cluster.md lists the limits.
+"""From a sample to the causes of slowness, the most likely first. docs/reference/health.md lists the limits.
 
 One cause shows in many numbers: a heavy writer slows every disk, and a slow disk delays every read. So a member is
 compared with the others, medians are preferred to tails, and what another cause explains is not reported.

@@ -1,4 +1,4 @@
-"""From a sample to the resources that are short, each with what uses it. docs/guides/slow-cluster.md lists the limits.
+"""From a sample to the resources that are short, each with what uses it. docs/reference/health.md lists the limits.
 
 `cpu-short`, `memory-short` and `volume-short` compare a member with the limits of its host. `frequent-logins` and
 `many-connections` are waste that shows in the metrics alone, long before any limit is reached.
