@@ -246,7 +246,7 @@ def _begin(files: Files, wal_options: WalOptions, cluster: Cluster, *, joins: bo
     log_storage = MemoryLog()
     hard_state = HardState()
     if not joins:
-        hard_state, entries = _write_first_entries(wal, cluster)
+        hard_state, entries = _write_first_entries(wal, cluster, files.config)
         log_storage.set_hard_state(hard_state)
         log_storage.append(entries)
     log.info(
@@ -275,14 +275,18 @@ def _begin(files: Files, wal_options: WalOptions, cluster: Cluster, *, joins: bo
     )
 
 
-def _write_first_entries(wal: Wal, cluster: Cluster) -> tuple[HardState, list[Entry]]:
+def _write_first_entries(wal: Wal, cluster: Cluster, config: ServerConfig) -> tuple[HardState, list[Entry]]:
     """Write raft's bootstrap entries: each member is added by a committed entry of term 1."""
+    # Each member writes them itself, so they must have the bytes that etcd writes: from 3.7 on, without the ID 0.
+    has_id = config.level.minor < 7
     entries = [
         Entry(
             EntryType.CONF_CHANGE,
             1,
             at + 1,
-            codec.encode_conf_change(ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))),
+            codec.encode_conf_change(
+                ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member)), has_id=has_id
+            ),
         )
         for at, member in enumerate(cluster.members())
     ]
@@ -309,7 +313,7 @@ def _resume(files: Files, wal_options: WalOptions) -> Booted:
             founded = found_cluster(config)
             if (founded.local_id, founded.cluster_id) == (member_id, cluster_id):
                 # The last start crashed after it made the log and before it wrote the first entries.
-                hard_state, entries = _write_first_entries(wal, founded)
+                hard_state, entries = _write_first_entries(wal, founded, config)
         last_index = entries[-1].index if entries else start.index
         if snapshot_db_if_ahead(files, wal, replay, tree, _empty_cluster(config, cluster_id, member_id), last_index):
             wal.close()

@@ -266,9 +266,11 @@ def _decode_snapshot_metadata(data: bytes, snapshot: Snapshot) -> None:
 # ConfChange
 
 
-def encode_conf_change(change: ConfChange) -> bytes:
+def encode_conf_change(change: ConfChange, *, has_id: bool = True) -> bytes:
     """The bytes of raftpb.ConfChange, the data of an entry of type CONF_CHANGE."""
-    head = b"\x08%b\x10%b\x18%b" % (uvarint(change.id), uvarint(change.type), uvarint(change.node_id))
+    head = b"\x10%b\x18%b" % (uvarint(change.type), uvarint(change.node_id))
+    if has_id:
+        head = b"\x08%b%b" % (uvarint(change.id), head)
     context = change.context
     if context:
         return b'%b"%b%b' % (head, uvarint(len(context)), context)

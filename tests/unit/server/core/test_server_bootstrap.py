@@ -403,3 +403,10 @@ def test_force_new_cluster_keeps_entries_applied_to_the_db() -> None:
 
     assert [entry.index for entry in entries_of(booted)] == [1, 2, 3, 4, 5]
     assert booted.hard_state.commit == 5
+
+
+@pytest.mark.parametrize(("level", "start"), [("3.5", "0800100018"), ("3.6", "0800100018"), ("3.7", "100018")])
+def test_the_first_entries_have_an_id_only_where_those_of_etcd_do(level: str, start: str) -> None:
+    (entry,) = entries_of(boot_on(new_disk(), etcd_level=level))
+
+    assert entry.data.hex().startswith(start)
