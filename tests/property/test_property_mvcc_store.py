@@ -218,8 +218,8 @@ def check_index_holds_only(store: Store, kept: list[Change]) -> None:
     """What was forgotten on disk is forgotten in memory too."""
     index = store.index
     held = {(meta[0], meta[1]) for meta in index.live.values()}
-    for metas in index.history.values():
-        held.update((meta[0], meta[1]) for meta in metas)
+    for key in index.history:
+        held.update((meta[0], meta[1]) for meta in index.changes(key, 0, 1 << 30))
     assert held == {(change.main, change.sub) for change in kept}
     assert index.dead == {change.key for change in kept if change.is_delete}
     assert index.dead_sorted.between(b"\0", b"\0", 0) == sorted(index.dead)

@@ -191,6 +191,7 @@ class Machine:
         member.exchange.at_once = member.tree_saves.at_once = SNAPSHOT_SLICE
         # Deleting the keys of a range or lease takes simulated time, so that other events can interleave with it.
         member.applier.long_writes.keys_min = member.applier.long_writes.at_once = 1
+        member.store.watchers.events_at_once = 3
         member.applier.cluster.expired_at_once = 1
         member.driver.steps.pause_s = APPLY_PAUSE_S
         self.member, self.joint = member, joint

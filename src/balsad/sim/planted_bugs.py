@@ -219,6 +219,7 @@ def tell_events_twice(world: World, machine: Machine, member: Member) -> None:
 def split_revisions(world: World, machine: Machine, member: Member) -> None:
     """The events of one revision are sent one by one."""
     hub = member.store.watchers
+    hub.events_at_once = 1 << 30
     notify = hub.notify
 
     def one_by_one(events: list[Any], revision: int) -> None:

@@ -104,8 +104,8 @@ class SimCall(Call):
         if not self.closed:
             self._queue(lambda: self.responses.on_message(message))
 
-    def send_shared(self, head: bytes, body: bytes) -> None:
-        self.send(head + body)
+    def send_shared(self, head: bytes, body: bytes | memoryview) -> None:
+        self.send(head + bytes(body))
 
     def begin_pieces(self, length: int) -> None:
         self.send_used = length

@@ -307,6 +307,7 @@ class Feed:
         member.applier.set_term(self.term)
         if way == "sliced":
             member.applier.long_writes.keys_min = member.applier.long_writes.at_once = 1
+            member.applier.long_writes.txn_keys_min = 1
 
     def entry(self, field: str, request: Any) -> tuple[Entry, Pending, FakeCall]:
         self._ids += 1

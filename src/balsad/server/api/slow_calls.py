@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Final
 from google.protobuf.message import DecodeError
 
 from balsad.base.go.durations import format_seconds
+from balsad.base.wire import skip_field
 from balsad.server.api.loopback import client_of
 from balsad.server.core.apply.slow import size_as_applied, warn_of_slow_apply
 from balsad.server.core.kv.read import LARGE_BYTES, read_txn
@@ -42,6 +43,7 @@ WARN_S: Final = 0.3
 STATS: Final = "request stats"
 
 _RANGE: Final = "/etcdserverpb.KV/Range"
+_ROWS_TAG: Final = 0x1A
 _TXN: Final = "/etcdserverpb.KV/Txn"
 _KV: Final[dict[str, tuple[type[Message], type[Message]]]] = {
     _RANGE: (rpc_pb2.RangeRequest, rpc_pb2.RangeResponse),
@@ -113,6 +115,14 @@ def _decode_request(call: Call) -> Any:
         return None
 
 
+def _before_rows(response: bytes) -> bytes:
+    """A DeleteRangeResponse or TxnResponse without its last field, which may take long to decode."""
+    at = 0
+    while at < len(response) and response[at] != _ROWS_TAG:
+        at = skip_field(response, at + 1, response[at])
+    return response[:at]
+
+
 class _Ended:
     """A finished call with its response, or without one if it was refused."""
 
@@ -151,7 +161,11 @@ class _Ended:
         request = _decode_request(call)
         if request is None:
             return -1, -1, -1, -1, ""
-        reply, response = self._raw_response, self._response
+        reply = self._raw_response
+        head = reply or b""
+        response: Any = _KV[call.headers.path][1].FromString(
+            head if call.headers.path == _RANGE else _before_rows(head)
+        )
         size = len(reply or b"") + self._omitted_bytes
         if isinstance(request, rpc_pb2.TxnRequest):
             if reply is None:

@@ -9,13 +9,13 @@ from balsad.server.mvcc.range_job import RangeJob, slice_end
 from balsad.server.mvcc.restore import RestoreJob, temporary_store
 from balsad.server.mvcc.revision import KeyMeta
 from balsad.server.mvcc.store import RangeResult, Store
-from balsad.server.mvcc.watch import (
+from balsad.server.mvcc.watch import WatchHub
+from balsad.server.mvcc.watch_stream import (
     AUTO_WATCH_ID,
     PROGRESS_ID,
     DuplicateWatchIdError,
     EmptyWatchRangeError,
     Sink,
-    WatchHub,
     WatchStream,
 )
 from balsad.server.mvcc.write_txn import WriteTxn

@@ -2,7 +2,8 @@
 
 A watch on one key asks the index for the key's revisions. Watches on ranges
 share one pass over the `key` bucket, from the lowest revision that any of them
-still needs. Watches that are much further behind than the others wait for a later pass.
+still needs. Watches that are much further behind than the others wait for a later pass. A pass ends before a
+large revision, which it leaves to `large_revision`.
 """
 
 from __future__ import annotations
@@ -11,9 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.server.mvcc.event import Event, delete_event, put_event
 from balsad.server.mvcc.key_value import key_of
+from balsad.server.mvcc.large_revision import BYTES_PER_EVENT
 from balsad.server.mvcc.revision import is_tombstone, meta_key, unpack_revision
 from balsad.server.mvcc.rows import RowReader
-from balsad.server.mvcc.watcher_group import Watcher, WatcherGroup
+from balsad.server.mvcc.watcher_group import UNSYNCED, Watcher, WatcherGroup
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
@@ -30,14 +32,18 @@ BYTES_PER_PASS: Final = 16 << 20
 EVENTS_PER_PASS: Final = 4096
 """Limit of events per pass for all watchers together: events dominate the cost of a row."""
 _ROWS_AT_ONCE_MIN: Final = 8
+_WATCHERS_PER_EVENT: Final = 8
+"""Number of watchers that get an event in the time of reading and encoding it."""
 
 
 class _Missed:
     """The missed events of one watcher."""
 
-    __slots__ = ("events", "last", "next_revision", "revisions", "size", "size_max")
+    __slots__ = ("events", "last", "next_revision", "revisions", "size", "size_max", "store", "wants_previous")
 
-    def __init__(self, watcher: Watcher) -> None:
+    def __init__(self, watcher: Watcher, store: Store) -> None:
+        self.store = store
+        self.wants_previous = watcher.wants_previous
         # Events beyond the space in the stream would be read in vain.
         self.size_max = max(1, min(BYTES_PER_BATCH, watcher.stream.room()))
         self.events: list[Event] = []
@@ -47,17 +53,20 @@ class _Missed:
         # Where the rest begins once the batch is full.
         self.next_revision = 0
 
-    def add(self, event: Event) -> None:
+    def add(self, event: Event) -> int:
+        """Add an event unless the batch is full; returns the bytes added."""
         if self.next_revision:
-            return
+            return 0
         if event.mod_revision > self.last:
             if self.revisions >= REVISIONS_PER_BATCH or self.size >= self.size_max:
                 self.next_revision = event.mod_revision
-                return
+                return 0
             self.revisions += 1
             self.last = event.mod_revision
         self.events.append(event)
-        self.size += len(event.kv)
+        size = len(event.encoded_with_prev(self.store) if self.wants_previous else event.kv)
+        self.size += size
+        return size
 
 
 class CatchUp:
@@ -90,7 +99,7 @@ class CatchUp:
     def _key(self, hub: WatchHub, watcher: Watcher) -> _Missed:
         """Send a watcher of a single key its missed events; returns them."""
         store = self._store
-        missed = _Missed(watcher)
+        missed = _Missed(watcher, store)
         metas = store.index.changes(watcher.key, watcher.min_revision, REVISIONS_PER_BATCH + 1)
         while metas and metas[-1][0] > store.current_revision:
             metas.pop()  # it belongs to an unfinished write
@@ -122,34 +131,44 @@ class CatchUp:
         for watcher in watchers:
             if watcher.min_revision >= start:
                 joined.add(watcher)
-                missed[watcher] = _Missed(watcher)
+                missed[watcher] = _Missed(watcher, store)
         rows_at_once = min(ROWS_AT_ONCE, max(_ROWS_AT_ONCE_MIN, EVENTS_PER_PASS // (4 * len(missed))))
         # A negative start means the beginning of the bucket.
         reader = RowReader(store.backend, max(start, 0), current, min(rows_at_once, _ROWS_AT_ONCE_MIN))
-        rows_read = size = sent = 0
+        rows_read = size = sent = revision = revision_cost = large_revision = 0
         while not reader.done and rows_read < ROWS_PER_PASS and size < BYTES_PER_PASS:
             if sent >= EVENTS_PER_PASS:
                 self.is_cut_short = True
                 break
-            for row_key, kv in reader.whole_rows():
-                rows_read += 1
-                size += len(kv)
+            for row_key, kv in reader.whole_rows(hub.events_at_once):
+                main: int = unpack_revision(row_key)[0]
+                if main != revision:
+                    revision, revision_cost = main, 0
+                elif revision_cost >= hub.events_at_once:
+                    large_revision = main
+                    break
                 key = key_of(kv)
                 interested = joined.watching(key)
-                if interested:
-                    sent += len(interested)
-                    _add_missed_event(interested, missed, row_key, key, kv)
-            if _are_full(missed):
+                event_size = _add_missed_event(interested, missed, row_key, key, kv) if interested else 0
+                rows_read += 1
+                size += max(len(kv), event_size)
+                sent += len(interested)
+                revision_cost += 1 + len(interested) // _WATCHERS_PER_EVENT + event_size // BYTES_PER_EVENT
+            if large_revision or _are_full(missed):
                 break
             # About one batch in each read.
             fitting = BYTES_PER_BATCH * rows_read // size if size else rows_at_once
             reader.set_limit(min(rows_at_once, max(_ROWS_AT_ONCE_MIN, fitting)))
-        read_to = reader.read_to
+        read_to = large_revision - 1 if large_revision else reader.read_to
         for watcher, piece in missed.items():
             if piece.size >= piece.size_max and size < BYTES_PER_PASS:
                 self.is_cut_short = True
+            while piece.events and piece.events[-1].mod_revision > read_to:
+                piece.events.pop()
             if watcher.min_revision <= read_to and not watcher.stream.is_blocked:
                 hub.caught_up(watcher, piece.events, piece.next_revision or read_to + 1)
+            if large_revision and watcher.min_revision == large_revision and watcher.state == UNSYNCED:
+                hub.wait_for_large(watcher)
 
 
 def _are_full(missed: dict[Watcher, _Missed]) -> bool:
@@ -159,8 +178,9 @@ def _are_full(missed: dict[Watcher, _Missed]) -> bool:
 
 def _add_missed_event(
     watchers: list[Watcher], missed: dict[Watcher, _Missed], row_key: bytes, key: bytes, kv: bytes
-) -> None:
-    """Add the event of one bucket row to these watchers' missed events; they share it."""
+) -> int:
+    """Add the event of one bucket row to these watchers' missed events; they share it. Returns its size."""
+    size = 0
     main: int = unpack_revision(row_key)[0]
     is_delete = is_tombstone(row_key)
     event: Event | None = None
@@ -169,4 +189,5 @@ def _add_missed_event(
             continue
         if event is None:
             event = delete_event(key, kv, main) if is_delete else put_event(key, kv, main)
-        missed[watcher].add(event)
+        size = max(size, missed[watcher].add(event))
+    return size

@@ -16,7 +16,8 @@ from __future__ import annotations
 from array import array
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.mvcc.revision import FINISHED_COMPACT_KEY, KEY_BUCKET, META_BUCKET, KeyMeta, revision_key
+from balsad.server.mvcc.history import changes_between, take_oldest
+from balsad.server.mvcc.revision import FINISHED_COMPACT_KEY, KEY_BUCKET, META_BUCKET, revision_key
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.hash import HashJob, HashResult
@@ -59,7 +60,7 @@ class CompactionJob:
         # Number of keys with history that are still to do: the first ones in the index. Making a list of them, and
         # collecting garbage in it, would take long.
         self._keys_left = -1
-        self._gone: list[KeyMeta] = []  # dropped revisions of the last key, not in a group yet
+        self._gone = bytearray()  # dropped revisions of the last key, not in a group yet
         # For each row of a group its main revision, and twice its sub revision plus 1 for a tombstone. In arrays, which
         # the garbage collector skips, unlike lists of tuples.
         self._rows: dict[int, array[int]] = {}
@@ -78,6 +79,9 @@ class CompactionJob:
         first = self._store.compactions[0]
         if any(job.read_at < first.revision for job in self._store.range_jobs):
             return False  # they scan the index, without waiting for a client
+        if self._store.watchers.reads_before(first.revision):
+            self._store.watchers.large_step()
+            return False
         first._batch()
         if first.finished:
             self._store.compactions.popleft()
@@ -115,15 +119,9 @@ class CompactionJob:
 
     def _group(self, limit: int) -> int:
         """Put up to `limit` dropped revisions into groups; returns their number."""
-        gone = self._gone
         rows = self._rows
-        metas = gone
-        if len(gone) > limit:
-            # One key may have had a million revisions.
-            metas = gone[-limit:]
-            del gone[-limit:]
-        else:
-            self._gone = []
+        # One key may have had a million revisions.
+        metas = changes_between(take_oldest(self._gone, limit), 0, limit)
         self.grouped += len(metas)
         for meta in metas:
             main, sub = meta[0], meta[1]

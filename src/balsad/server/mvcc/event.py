@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from array import array
+from typing import TYPE_CHECKING, Final
 
-from balsad.base.wire import uvarint
-from balsad.server.mvcc.key_value import create_and_version
+from balsad.base.wire import read_uvarint, uvarint
+from balsad.server.mvcc.key_value import create_and_version, key_of
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
+
+# The type of an event, and the tag of its KeyValue. A put's type is 0, which proto3 does not write.
+_DELETE_HEAD: Final = b"\x08\x01\x12"
+_PUT_HEAD: Final = b"\x12"
 
 
 class Event:
@@ -36,8 +41,7 @@ class Event:
         encoded = self._encoded
         if encoded is None:
             kv = self.kv
-            # A put's type is 0, which proto3 does not write.
-            head = b"\x08\x01\x12" if self.is_delete else b"\x12"
+            head = _DELETE_HEAD if self.is_delete else _PUT_HEAD
             encoded = self._encoded = head + uvarint(len(kv)) + kv
         return encoded
 
@@ -79,9 +83,10 @@ class WatchBatch:
     Without events and compact_revision it is a progress notification: all events up to `revision`
     were sent. With a compact_revision the watcher has ended, as its start was compacted.
     `encoded` and `encoded_with_prev` cache the response's bytes of events that are sent to many watchers.
+    A batch of a large revision has only those bytes, and in `sizes` the size of each event in them.
     """
 
-    __slots__ = ("compact_revision", "encoded", "encoded_with_prev", "events", "revision")
+    __slots__ = ("compact_revision", "encoded", "encoded_with_prev", "events", "revision", "sizes")
 
     def __init__(self, revision: int, events: list[Event], compact_revision: int = 0) -> None:
         self.revision = revision
@@ -89,6 +94,22 @@ class WatchBatch:
         self.compact_revision = compact_revision
         self.encoded = b""
         self.encoded_with_prev = b""
+        self.sizes: array[int] | None = None
+
+    def decoded(self, mod_revision: int) -> WatchBatch:
+        """The batch of a large revision with `events`."""
+        events: list[Event] = []
+        body = self.encoded
+        end = 0
+        while end < len(body):
+            size, start = read_uvarint(body, end + 1)
+            end = start + size
+            is_delete = body.startswith(_DELETE_HEAD, start)
+            size, start = read_uvarint(body, start + len(_DELETE_HEAD if is_delete else _PUT_HEAD))
+            kv = body[start : start + size]
+            key = key_of(kv)
+            events.append(Event(True, key, kv, mod_revision) if is_delete else put_event(key, kv, mod_revision))
+        return WatchBatch(self.revision, events)
 
     def __repr__(self) -> str:
         return f"WatchBatch({self.revision}, {self.events}, compact_revision={self.compact_revision})"

@@ -1,7 +1,7 @@
 """The key index: the revisions of every key, in memory.
 
 Newest revisions of live keys are in `live`; everything older, and every
-tombstone, is in `history`, oldest first. Most keys have no history, so a
+tombstone, is in `history`, oldest first and packed. Most keys have no history, so a
 compaction and an old read touch only those that have.
 
 Worked example: put 2, put 3, delete 4, put 5 of key k leaves
@@ -18,15 +18,24 @@ Source: etcd server/mvcc key_index.go and index.go.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
-from itertools import islice, repeat
+from itertools import islice, repeat, starmap
+from operator import add
 from typing import Final
 
-from balsad.server.mvcc.revision import SUB_MAX, KeyMeta
+from balsad.server.mvcc.history import (
+    change_at,
+    change_count,
+    changes_between,
+    count_up_to,
+    has_tombstone,
+    pack_change,
+    take_oldest,
+)
+from balsad.server.mvcc.revision import KeyMeta
 from balsad.server.mvcc.sorted_keys import SortedKeys
 
-_NO_HISTORY: Final[list[KeyMeta]] = []
+_NO_HISTORY: Final = bytearray()
 
 
 class KeyIndex:
@@ -36,7 +45,7 @@ class KeyIndex:
 
     def __init__(self) -> None:
         self.live: dict[bytes, KeyMeta] = {}
-        self.history: dict[bytes, list[KeyMeta]] = {}
+        self.history: dict[bytes, bytearray] = {}
         self.live_sorted = SortedKeys()
         # Keys with a tombstone in their history. They may exist again.
         self.dead: set[bytes] = set()
@@ -49,15 +58,9 @@ class KeyIndex:
         while shed < count and self.dead:
             self.dead.pop()
             shed += 1
-        history = self.history
-        while shed < count and history:
-            key, metas = history.popitem()
-            if len(metas) > count:
-                # One key may have had a million revisions.
-                del metas[-count:]
-                history[key] = metas
-                return shed + count
-            shed += len(metas)
+        while shed < count and self.history:
+            self.history.popitem()
+            shed += 1
         while shed < count and self.live:
             self.live.popitem()
             shed += 1
@@ -79,9 +82,9 @@ class KeyIndex:
     def supersede(self, key: bytes, previous: KeyMeta) -> None:
         history = self.history.get(key)
         if history is None:
-            self.history[key] = [previous]
+            self.history[key] = bytearray(pack_change(*previous))
         else:
-            history.append(previous)
+            history += pack_change(*previous)
 
     def tombstone(self, key: bytes, main: int, sub: int) -> None:
         """Record the delete of a live key."""
@@ -108,16 +111,16 @@ class KeyIndex:
         history = self.history
         dead = self.dead
         # Loops in C: most of the time of a large delete is spent here.
-        previous = map(live.pop, keys)
-        tombstones = zip(repeat(main), range(sub, sub + len(keys)), repeat(0), repeat(0), strict=False)
-        changes: Iterable[tuple[KeyMeta, KeyMeta]] = zip(previous, tombstones, strict=False)
+        previous = starmap(pack_change, map(live.pop, keys))
+        tombstones = map(pack_change, repeat(main), range(sub, sub + len(keys)), repeat(0), repeat(0))
+        changes = map(add, previous, tombstones)
         if history.keys().isdisjoint(keys):
-            history.update(zip(keys, map(list, changes), strict=False))
+            history.update(zip(keys, map(bytearray, changes), strict=False))
         else:
             for key, both in zip(keys, changes, strict=True):
                 older = history.get(key)
                 if older is None:
-                    history[key] = list(both)
+                    history[key] = bytearray(both)
                 else:
                     older.extend(both)
         if not dead.isdisjoint(keys):
@@ -138,10 +141,11 @@ class KeyIndex:
         history = self.history.get(key)
         if history is None:
             return None
-        place = bisect_right(history, (revision, SUB_MAX, 0, 0)) - 1
-        if place < 0 or not history[place][3]:
+        count = count_up_to(history, revision)
+        if not count:
             return None
-        return history[place]
+        change = change_at(history, count - 1)
+        return change if change[3] else None
 
     def count(self, key: bytes, end: bytes) -> int:
         """The number of live keys in a range."""
@@ -193,13 +197,13 @@ class KeyIndex:
         About `limit` of them: a main revision is never split.
         """
         history = self.history.get(key, _NO_HISTORY)
-        start = bisect_left(history, (since, 0, 0, 0))
+        start = count_up_to(history, since - 1)
         stop = start + limit
-        while start < stop < len(history) and history[stop][0] == history[stop - 1][0]:
-            stop += 1
-        revisions = history[start:stop]
+        if start < stop < change_count(history):
+            stop = count_up_to(history, change_at(history, stop - 1)[0])
+        revisions = changes_between(history, start, stop)
         meta = self.live.get(key)
-        if meta is not None and meta[0] >= since and stop >= len(history):
+        if meta is not None and meta[0] >= since and stop >= change_count(history):
             if len(revisions) < limit or revisions[-1][0] == meta[0]:
                 revisions.append(meta)
         return revisions
@@ -216,12 +220,8 @@ class KeyIndex:
         history = self.history.get(key)
         if history is None:
             return False
-        place = bisect_right(history, (revision, SUB_MAX, 0, 0)) - 1
-        while place >= 0 and history[place][0] == revision:
-            if not history[place][3]:
-                return True
-            place -= 1
-        return False
+        changes = changes_between(history, count_up_to(history, revision - 1), count_up_to(history, revision))
+        return any(not change[3] for change in changes)
 
     def any_tombstone_at(self, revision: int) -> bool:
         """Whether a key was deleted in exactly this revision."""
@@ -231,7 +231,7 @@ class KeyIndex:
         """The first `count` keys with history, in the order in which they came to have it."""
         return list(islice(self.history, count))
 
-    def compact_oldest(self, key: bytes, revision: int) -> list[KeyMeta]:
+    def compact_oldest(self, key: bytes, revision: int) -> bytearray:
         """Like `compact`, for the first key with history; if it keeps some history, it becomes the last."""
         gone = self.compact(key, revision)
         kept = self.history.pop(key, None)
@@ -239,32 +239,30 @@ class KeyIndex:
             self.history[key] = kept
         return gone
 
-    def compact(self, key: bytes, revision: int) -> list[KeyMeta]:
+    def compact(self, key: bytes, revision: int) -> bytearray:
         """Remove the changes of a key that are not visible at `revision` or later; returns them.
 
         A tombstone at `revision` itself stays: a watcher may start there.
         """
         history = self.history.get(key)
         if history is None:
-            return []
+            return bytearray()
         meta = self.live.get(key)
         if meta is not None and meta[0] <= revision:
             gone = history
-            history = []
+            history = _NO_HISTORY
         else:
-            place = bisect_right(history, (revision, SUB_MAX, 0, 0)) - 1
-            if place < 0:
-                return []
-            newest = history[place]
-            if not newest[3] and newest[0] < revision:
-                place += 1
-            if not place:
-                return []
-            gone = history[:place]
-            del history[:place]
+            count = count_up_to(history, revision)
+            if count:
+                mod, _, _, version = change_at(history, count - 1)
+                if version or mod == revision:
+                    count -= 1
+            if not count:
+                return bytearray()
+            gone = take_oldest(history, count)
         if not history:
             del self.history[key]
-        if key in self.dead and all(change[3] for change in history):
+        if key in self.dead and not has_tombstone(history):
             self.dead.discard(key)
             self.dead_sorted.remove(key)
         return gone

@@ -21,6 +21,7 @@ from typing import Any, Final
 from balsad.base.merge_sort import MergeSort
 from balsad.base.wire import WireError, read_uvarint, uvarint
 from balsad.server.mvcc.first_puts import PutTwiceError, take_first_puts
+from balsad.server.mvcc.history import pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.key_value import check_fields, create_and_version
 from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend, Stretch
@@ -163,7 +164,7 @@ class RestoreJob:
         # `Any`, because metas are compared by identity below, and share the int object of their transaction. mypyc
         # would copy objects of a known type.
         live: dict[bytes, Any] = index.live
-        history: dict[bytes, list[Any]] = index.history
+        history = index.history
         meta: Any
         previous: Any
         main: Any = self._main
@@ -231,9 +232,9 @@ class RestoreJob:
                     if previous is not meta:
                         older = history.get(key)
                         if older is None:
-                            history[key] = [previous]
+                            history[key] = bytearray(pack_change(*previous))
                         else:
-                            older.append(previous)
+                            older += pack_change(*previous)
                         live[key] = (main, sub, previous[2], previous[3] + 1)
                     if has_leases:
                         if lease:

@@ -52,12 +52,15 @@ class RowReader:
         self._window = min(self._window * 2, _WINDOW_MAX) if 2 * len(rows) < self._limit else self._limit
         return rows
 
-    def whole_rows(self) -> list[tuple[bytes, bytes]]:
-        """Like `rows`, but never splits a main revision, however many rows it has."""
+    def whole_rows(self, extra_max: int) -> list[tuple[bytes, bytes]]:
+        """Like `rows`, with the rest of the last main revision.
+
+        Rows beyond `extra_max` more are skipped, so the caller must not use a revision with more rows than that.
+        """
         rows = self.rows()
         if rows and self._next == rows[-1][0] + b"\0":
             last: int = unpack_revision(rows[-1][0])[0]
-            rows.extend(self._backend.scan(KEY_BUCKET, self._next, revision_key(last + 1, 0)))
+            rows.extend(self._backend.scan(KEY_BUCKET, self._next, revision_key(last + 1, 0), extra_max))
             self._next = revision_key(last + 1, 0)
             self.read_to = last
             self.done = last == self._stop

@@ -20,6 +20,7 @@ from balsad.server.mvcc.changed_since import ChangedSince
 from balsad.server.mvcc.compaction import CompactionJob
 from balsad.server.mvcc.event import Event
 from balsad.server.mvcc.hash import HashJob, HashResult, StoredHashes
+from balsad.server.mvcc.history import pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.key_value import without_value
 from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend
@@ -174,14 +175,15 @@ class Store:
             create = number
             version = b"\x01"
         else:
+            mod, sub, created, counted = previous
+            change = pack_change(mod, sub, created, counted)
             history = self.index.history
             older = history.get(key)
             if older is None:
-                history[key] = [previous]
+                history[key] = bytearray(change)
             else:
-                older.append(previous)
-            created = previous[2]
-            counted = previous[3] + 1
+                older += change
+            counted += 1
             live[key] = (main, 0, created, counted)
             if 16384 <= created < 268435456:
                 create = MORE[created & 16383] + LAST[created >> 14]

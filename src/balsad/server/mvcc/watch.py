@@ -11,6 +11,8 @@
              |   went out +----------------------+
              +--------------------------------> SYNCED
 
+A synced or unsynced watcher whose next revision is large is WAITING until `large_revision` has sent it.
+
 A full sink blocks its stream. The batch that it refused is kept with the stream, if all kept batches together are
 small. All other watchers of a blocked stream only keep the revision at which to continue, and read the events from the
 file again. So a client that does not read costs at most one batch, however much it watches. An unsynced watcher's
@@ -21,36 +23,28 @@ Source: etcd server/mvcc watchable_store.go, watcher.go and watcher_group.go.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.errors import RequestError
 from balsad.server.mvcc.catch_up import CatchUp
 from balsad.server.mvcc.event import Event, WatchBatch
-from balsad.server.mvcc.watcher_group import GONE, SYNCED, UNSYNCED, VICTIM, Watcher, WatcherGroup
+from balsad.server.mvcc.large_revision import BYTES_PER_EVENT, LargeRevision
+from balsad.server.mvcc.sorted_keys import SortedKeys
+from balsad.server.mvcc.watch_stream import FreeBytes, Sink, WatchStream
+from balsad.server.mvcc.watcher_group import GONE, SYNCED, UNSYNCED, VICTIM, WAITING, Watcher, WatcherGroup
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
 
-AUTO_WATCH_ID: Final = 0
-PROGRESS_ID: Final = -1
-
 WATCHERS_PER_PASS: Final = 512
+EVENTS_AT_ONCE: Final = 1000
+"""A revision is large if it takes more work than encoding this many events. A slice does half as much."""
+_SHARED_PER_EVENT: Final = 32
+"""Number of encoded events that are sent to a further watcher in the time of encoding one."""
+_LARGE_IN_PROGRESS_MAX: Final = 4
 
 HELD_BYTES_MAX: Final = 32 << 20
 """Limit for all kept batches together; others are read again."""
 ROOMY: Final = 1 << 60
-
-Sink = Callable[[int, WatchBatch], bool]
-FreeBytes = Callable[[], int]
-
-
-class DuplicateWatchIdError(RequestError):
-    message = "mvcc: duplicate watch ID provided on the WatchStream"
-
-
-class EmptyWatchRangeError(RequestError):
-    message = "mvcc: watcher range is empty"
 
 
 class WatchHub:
@@ -68,6 +62,11 @@ class WatchHub:
         self._blocked: dict[WatchStream, None] = {}
         self.held_bytes = 0
         self._catch_up = CatchUp(store)
+        self.events_at_once = EVENTS_AT_ONCE
+        self._large: dict[int, LargeRevision] = {}
+        self._large_steps = 0
+        # Kept while watchers are behind: those whose stream was full reuse what it has encoded.
+        self._last_large: LargeRevision | None = None
 
     @property
     def slow_count(self) -> int:
@@ -82,24 +81,28 @@ class WatchHub:
     @property
     def wants_sync(self) -> bool:
         """Whether sync_step has something to do."""
-        return bool(self._behind)
+        return bool(self._behind) or bool(self._large)
+
+    @property
+    def wants_large_step(self) -> bool:
+        return bool(self._large)
 
     @property
     def wants_retry(self) -> bool:
         """Whether retry_victims has something to do."""
         return bool(self._blocked)
 
-    def open(self, sink: Sink, room: FreeBytes = lambda: ROOMY) -> WatchStream:
+    def open(self, sink: Sink, room: FreeBytes = lambda: ROOMY, takes_encoded: bool = False) -> WatchStream:
         """Open a stream, whose watchers share one sink.
 
         `room` returns the number of bytes of past events that the sink would accept now; with 0 it is asked again
         later. A single revision is always sent whole, even if it is larger.
 
         The sink is called with (watch_id, batch) and returns whether it accepts the batch. It
-        must not call the hub, except for `resume`.
+        must not call the hub, except for `resume`. `takes_encoded`: it needs no `events` in a batch with `sizes`.
         """
         self.stream_count += 1
-        return WatchStream(self, sink, room)
+        return WatchStream(self, sink, room, takes_encoded)
 
     def notify(self, events: list[Event], revision: int) -> None:
         """Send all events of a finished write, in order, to the synced watchers."""
@@ -113,17 +116,108 @@ class WatchHub:
                     shared = WatchBatch(revision, events)
                 self._send_batch(watcher, shared, revision)
             return
-        batches: dict[Watcher, WatchBatch] = {}
-        for event in events:
-            for watcher in self.synced.watching(event.key):
-                if revision < watcher.min_revision or (watcher.no_delete if event.is_delete else watcher.no_put):
-                    continue
-                batch = batches.get(watcher)
-                if batch is None:
-                    batch = batches[watcher] = WatchBatch(revision, [])
-                batch.events.append(event)
-        for watcher, batch in batches.items():
+        batches = self._make_batches(events, revision)
+        if batches is None:
+            keys = SortedKeys()
+            keys.reset([event.key for event in events])
+            self.notify_large(keys, revision)
+            return
+        for watcher, batch in batches:
             self._send_batch(watcher, batch, revision)
+
+    def _make_batches(self, events: list[Event], revision: int) -> list[tuple[Watcher, WatchBatch]] | None:
+        """The batch of each synced watcher; equal watchers share one. None if the revision turns out to be large."""
+        cost = 0
+        by_range: dict[int, tuple[dict[Watcher, None], list[Event]]] = {}
+        for event in events:
+            for together in self.synced.sets_watching(event.key):
+                by_range.setdefault(id(together), (together, []))[1].append(event)
+                cost += 1 + len(together) // _SHARED_PER_EVENT
+            if cost > self.events_at_once:
+                return None
+        batches: list[tuple[Watcher, WatchBatch]] = []
+        for together, in_range in by_range.values():
+            by_options: dict[int, WatchBatch] = {}
+            for watcher in together:
+                options = watcher.no_put + 2 * watcher.no_delete + 4 * watcher.wants_previous
+                batch = by_options.get(options)
+                if batch is None:
+                    wanted = [
+                        event for event in in_range if not (watcher.no_delete if event.is_delete else watcher.no_put)
+                    ]
+                    batch = by_options[options] = WatchBatch(revision, wanted)
+                    if watcher.wants_previous:
+                        for event in wanted:
+                            cost += len(event.encoded_with_prev(self._store)) // BYTES_PER_EVENT
+                            if cost > self.events_at_once:
+                                return None
+                if batch.events and revision >= watcher.min_revision:
+                    batches.append((watcher, batch))
+        return batches
+
+    def notify_large(self, keys: SortedKeys, revision: int) -> None:
+        """Like `notify`, for a large revision that has changed these keys: `large_step` sends its events."""
+        for watcher in self.synced.watching_any(keys):
+            if revision >= watcher.min_revision:
+                watcher.min_revision = revision
+                self.wait_for_large(watcher)
+
+    def wait_for_large(self, watcher: Watcher) -> None:
+        """Let a synced or unsynced watcher wait for its next revision."""
+        if watcher.state == SYNCED:
+            self.synced.remove(watcher)
+        else:
+            self._leave_unsynced(watcher)
+        watcher.state = WAITING
+        revision = watcher.min_revision
+        job = self._large.get(revision)
+        if job is None:
+            job = self._last_large
+            if job is None or job.revision != revision or job.oldest_read < self._store.compact_revision:
+                job = LargeRevision(self, self._store, revision)
+            self._large[revision] = job
+        job.add(watcher)
+
+    def large_step(self) -> None:
+        """Do one slice of a large revision. The oldest few alternate, so that a huge one does not delay all others."""
+        jobs = list(self._large.values())[:_LARGE_IN_PROGRESS_MAX]
+        if jobs:
+            self._large_steps += 1
+            job = jobs[self._large_steps % len(jobs)]
+            if job.step(self.events_at_once // 2):
+                del self._large[job.revision]
+                self._last_large = job if self.slow_count else None
+
+    def reads_before(self, revision: int) -> bool:
+        """Whether a large revision still needs what a compaction at `revision` would delete."""
+        return any(job.oldest_read < revision for job in self._large.values())
+
+    def keeps_waiting(self, watcher: Watcher) -> bool:
+        """Whether a watcher is WAITING, and its sink has space. Without space it becomes unsynced."""
+        if watcher.state == WAITING and (watcher.stream.is_blocked or watcher.stream.room() <= 0):
+            self._block(watcher.stream)
+            self._make_unsynced(watcher)
+        return watcher.state == WAITING
+
+    def send_encoded(self, watcher: Watcher, batch: WatchBatch, count: int) -> bool:
+        """Send a waiting watcher the `count` events of its large revision; False if its sink is full."""
+        stream = watcher.stream
+        if not stream.takes_encoded:
+            batch = batch.decoded(watcher.min_revision)
+        is_taken = not count or (not stream.is_blocked and stream.sink(watcher.id, batch))
+        if watcher.state != WAITING:
+            return False  # The budget has closed its connection.
+        if is_taken:
+            self.event_count += count
+            watcher.min_revision += 1
+        else:
+            self._block(stream)
+        if watcher.min_revision > self._store.current_revision:
+            self._make_synced(watcher)
+        else:
+            self._make_unsynced(watcher)
+            self._catch_up.is_cut_short = True
+        return is_taken
 
     @property
     def wants_sync_soon(self) -> bool:
@@ -148,7 +242,10 @@ class WatchHub:
                 else:
                     ready.append(watcher)
             self._catch_up.run(self, ready)
-        return bool(self._behind)
+        self.large_step()
+        if not self.slow_count:
+            self._last_large = None
+        return self.wants_sync
 
     def retry_victims(self) -> bool:
         """Offer every blocked stream its kept batch again; returns whether one accepted it."""
@@ -196,6 +293,11 @@ class WatchHub:
             watcher.min_revision = max(watcher.min_revision, next_revision)
             self.synced.remove(watcher)
             self._make_unsynced(watcher)
+        for job in self._large.values():
+            for watcher in job.abandon():
+                self._make_unsynced(watcher)
+        self._large.clear()
+        self._last_large = None
 
     def add(self, watcher: Watcher) -> None:
         self.watcher_count += 1
@@ -215,10 +317,12 @@ class WatchHub:
             self._leave_unsynced(watcher)
         elif watcher.state == VICTIM:
             self._unblock(stream)
-        else:
+        elif watcher.state == GONE:
             return
         watcher.state = GONE
         self.watcher_count -= 1
+        if not self.slow_count:
+            self._last_large = None
 
     def leave(self, stream: WatchStream) -> None:
         """Remove a closed stream, whose watchers are removed already."""
@@ -340,138 +444,6 @@ class WatchHub:
             del unsynced[watcher]
             unsynced[watcher] = None
         return chosen
-
-
-def _discard(watch_id: int, batch: WatchBatch) -> bool:
-    return True
-
-
-def _no_room() -> int:
-    return 0
-
-
-class WatchStream:
-    """The watchers of one client stream."""
-
-    __slots__ = (
-        "_closed",
-        "_hub",
-        "_next_id",
-        "compacted_ids",
-        "held",
-        "is_blocked",
-        "is_offering",
-        "room",
-        "sink",
-        "unsynced",
-        "watchers",
-    )
-
-    def __init__(self, hub: WatchHub, sink: Sink, room: FreeBytes) -> None:
-        self._hub = hub
-        self._next_id = 0
-        self._closed = False
-        self.sink = sink
-        self.room = room
-        self.watchers: dict[int, Watcher] = {}
-        # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
-        self.compacted_ids: set[int] = set()
-        self.unsynced: dict[Watcher, None] = {}
-        # While the sink has no space, none of the watchers gets events.
-        self.is_blocked = False
-        # The batch that the sink refused, and its watcher.
-        self.held: tuple[Watcher, WatchBatch] | None = None
-        self.is_offering = False
-
-    def watch(
-        self,
-        key: bytes,
-        end: bytes,
-        start_revision: int,
-        watch_id: int = AUTO_WATCH_ID,
-        no_put: bool = False,
-        no_delete: bool = False,
-    ) -> int:
-        """Begin to watch; returns the watch id. The sink is not called before this returns.
-
-        `end` is as on the wire: b"" the key alone, b"\\0" no end. start_revision 0 means from now on.
-
-        A negative one means from the first revision; if that is compacted, the watch is canceled.
-
-        Raises: EmptyWatchRangeError, DuplicateWatchIdError.
-        """
-        if end not in (b"", b"\0") and key >= end:
-            raise EmptyWatchRangeError
-        if watch_id == AUTO_WATCH_ID:
-            while self._next_id in self.watchers or self._next_id in self.compacted_ids:
-                self._next_id += 1
-            watch_id = self._next_id
-            self._next_id += 1
-        elif watch_id in self.watchers or watch_id in self.compacted_ids:
-            raise DuplicateWatchIdError
-        watcher = Watcher(self, watch_id, key, end, start_revision, no_put, no_delete)
-        self.watchers[watch_id] = watcher
-        self._hub.add(watcher)
-        return watch_id
-
-    def cancel(self, watch_id: int) -> bool:
-        """Cancel a watch; False if there is none with this id."""
-        watcher = self.watchers.get(watch_id)
-        if watcher is not None:
-            self.forget(watcher)
-        elif watch_id in self.compacted_ids:
-            self.compacted_ids.remove(watch_id)
-        else:
-            return False
-        return True
-
-    def request_progress(self, watch_id: int) -> bool:
-        """Send the watch a progress notification if it is synced; returns whether it was sent."""
-        watcher = self.watchers.get(watch_id)
-        if watcher is None or not self._gets_progress(watcher):
-            return False
-        return self.sink(watch_id, WatchBatch(self._hub._store.current_revision, []))
-
-    def progress_if_synced(self) -> bool:
-        """Send one progress notification with id -1 if all watches of the stream are synced.
-
-        Returns False if they are not synced or the sink is full: try again. A stream without watches gets none, nor
-        does one with a watch that begins in the future: after a reconnect its client would continue from here.
-        """
-        is_silent = not self.watchers
-        for watcher in self.watchers.values():
-            if watcher.state != SYNCED:
-                return False
-            is_silent = is_silent or not self._gets_progress(watcher)
-        return is_silent or self.sink(PROGRESS_ID, WatchBatch(self._hub._store.current_revision, []))
-
-    def resume(self) -> bool:
-        """Offer the refused batch again, as the sink has space, without waiting for retry_victims."""
-        return self._hub.retry(self)
-
-    def close(self) -> None:
-        for watcher in list(self.watchers.values()):
-            self.forget(watcher)
-        if not self._closed:
-            self._closed = True
-            self._hub.leave(self)
-            # The sink refers to its stream, and the held batch to a watcher: reference cycles.
-            self.sink = _discard
-            self.room = _no_room
-            self.held = None
-
-    def forget(self, watcher: Watcher) -> None:
-        del self.watchers[watcher.id]
-        self._hub.drop(watcher)
-
-    def _gets_progress(self, watcher: Watcher) -> bool:
-        """Whether a watcher gets progress notifications: not if it begins later than the next revision.
-
-        A client continues after the revision in the notification, which would be too early then. A Kubernetes API
-        server lists at the current revision and watches from the next one on, so it gets them. etcd 3.5.1 sends them in
-        both cases, 3.5.28 in neither.
-        """
-        return watcher.state == SYNCED and self._hub._store.current_revision >= watcher.start_revision - 1
 
 
 def _size(batch: WatchBatch) -> int:

@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Final
 from balsad.base.interval_tree import IntervalTree
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc.watch import WatchStream
+    from balsad.server.mvcc.sorted_keys import SortedKeys
+    from balsad.server.mvcc.watch_stream import WatchStream
 
 SYNCED: Final = 0
 UNSYNCED: Final = 1
 VICTIM: Final = 2
 GONE: Final = 3
+WAITING: Final = 4
 
 
 class Watcher:
@@ -28,6 +30,7 @@ class Watcher:
         "start_revision",
         "state",
         "stream",
+        "wants_previous",
     )
 
     def __init__(
@@ -39,6 +42,7 @@ class Watcher:
         start_revision: int,
         no_put: bool,
         no_delete: bool,
+        wants_previous: bool = False,
     ) -> None:
         self.stream = stream
         self.id = watch_id
@@ -48,7 +52,14 @@ class Watcher:
         self.min_revision = start_revision
         self.no_put = no_put
         self.no_delete = no_delete
+        self.wants_previous = wants_previous
         self.state = UNSYNCED
+
+    def covers(self, key: bytes) -> bool:
+        end = self.end
+        if not end:
+            return key == self.key
+        return self.key <= key and (key < end or end == b"\0")
 
 
 class WatcherGroup:
@@ -95,6 +106,23 @@ class WatcherGroup:
         if len(self._ranges):
             for others in self._ranges.stab(key):
                 watchers.extend(others)
+        return watchers
+
+    def sets_watching(self, key: bytes) -> list[dict[Watcher, None]]:
+        """The watchers of a key, as the group's own sets: one for each watched key or range."""
+        sets = list(self._ranges.stab(key)) if len(self._ranges) else []
+        together = self._by_key.get(key)
+        return sets if together is None else [together, *sets]
+
+    def watching_any(self, keys: SortedKeys) -> list[Watcher]:
+        watchers: list[Watcher] = []
+        for key, together in self._by_key.items():
+            if keys.between(key, key + b"\0", 1):
+                watchers.extend(together)
+        for _, _, together in self._ranges.items():
+            first = next(iter(together))
+            if keys.between(first.key, first.end, 1):
+                watchers.extend(together)
         return watchers
 
     def all(self) -> list[Watcher]:

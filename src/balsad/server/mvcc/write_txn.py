@@ -10,10 +10,12 @@ from __future__ import annotations
 from itertools import repeat
 from typing import TYPE_CHECKING, Final
 
+from balsad.base.merge_sort import MergeSort
 from balsad.base.wire import LAST, uvarint, varint
 from balsad.server.mvcc.event import Event, delete_event, put_event
 from balsad.server.mvcc.key_value import key_field
 from balsad.server.mvcc.revision import TOMBSTONE, UNDERSCORE, KeyMeta, pack_tombstone, revision_key, tombstone_key
+from balsad.server.mvcc.sorted_keys import SortedKeys
 
 MANY: Final = 64
 """Number of deleted keys from which removing them together from the index is faster."""
@@ -29,7 +31,7 @@ class WriteTxn:
     index still has. There is no rollback: callers check a request before.
     """
 
-    __slots__ = ("_are_deletes", "_ended", "_keys", "_kvs", "_main", "_main_bytes", "_rows", "_store")
+    __slots__ = ("_are_deletes", "_ended", "_keys", "_kvs", "_main", "_main_bytes", "_rows", "_sort", "_store")
 
     def __init__(self, store: Store, rows: dict[bytes, bytes | None]) -> None:
         self._store = store
@@ -41,6 +43,7 @@ class WriteTxn:
         self._keys: list[bytes] = []
         self._kvs: list[bytes] = []  # as stored
         self._ended = False
+        self._sort: MergeSort[bytes] | None = None
 
     @property
     def revision(self) -> int:
@@ -166,6 +169,15 @@ class WriteTxn:
     def meta(self, key: bytes) -> KeyMeta | None:
         return self._store.index.live.get(key)
 
+    def prepare_end(self, count: int) -> bool:
+        """After the last change of a long txn: do the work of `end` for about `count` keys. True if none is left."""
+        hub = self._store.watchers
+        if not hub.synced.size or len(self._keys) <= hub.events_at_once:
+            return True
+        if self._sort is None:
+            self._sort = MergeSort(self._keys)
+        return self._sort.step(count)
+
     def end(self) -> int:
         """Finish the txn: make its revision visible, and send its events; returns the current revision.
 
@@ -182,7 +194,15 @@ class WriteTxn:
             store.rows.update(self._rows)
             store.end_apart()
         store.current_revision = main
-        if store.watchers.synced.size:
+        if not store.watchers.synced.size:
+            return main
+        while not self.prepare_end(len(self._keys)):
+            pass
+        if self._sort is not None:
+            changed = SortedKeys()
+            changed.take_stretches(self._sort.stretches)
+            store.watchers.notify_large(changed, main)
+        else:
             events: list[Event] = [
                 delete_event(key, kv, main) if is_delete else put_event(key, kv, main)
                 for is_delete, key, kv in zip(self._are_deletes, self._keys, self._kvs, strict=True)

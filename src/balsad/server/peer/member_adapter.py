@@ -180,7 +180,7 @@ class MemberPeers:
         if lease is None:
             raise LeaseNotFoundError
         remaining = lessor.remaining(lease_id, self.member.env.clock.monotonic())
-        keys = sorted(lessor.keys_of(lease)) if with_keys else ()
+        keys = lessor.keys_of(lease) if with_keys else ()
         return LeaseTimes(ttl_s=int(remaining), granted_ttl_s=lease.ttl_s, keys=keys)
 
     async def is_downgrade_enabled(self) -> bool:

@@ -59,6 +59,12 @@ MESSAGE_HEAD_SIZE: Final = 5
 BLOCK_OVERHEAD: Final = 128
 CROWDED_PIECE_BYTES_MAX: Final = 128 << 10
 CROWDED_PIECE_BYTES_MIN: Final = 512
+COMPRESSED_BYTES_MAX: Final = 8 << 20
+
+
+def _is_compressible(data: bytes | memoryview) -> bool:
+    """Whether compressing it, and the other parts of the same buffer, is quick. Any message may be uncompressed."""
+    return len(data if isinstance(data, bytes) else memoryview(data.obj)) <= COMPRESSED_BYTES_MAX
 
 
 def _priority_kind(method: Method, message: bytes) -> str:
@@ -197,7 +203,7 @@ class Call(Stream):
         if self.closed:
             return
         compressed = 0
-        if self.headers.is_gzip:
+        if self.headers.is_gzip and _is_compressible(message):
             message = gzip(message)
             compressed = 1
         connection = self.connection
@@ -224,13 +230,13 @@ class Call(Stream):
         connection.reset_ping_strikes = True
         connection.mark()
 
-    def send_shared(self, head: bytes, body: bytes) -> None:
+    def send_shared(self, head: bytes, body: bytes | memoryview) -> None:
         """Send `head + body` as one message, whose body is also sent to other clients.
 
         A large body is not copied, so slow readers share its memory.
         """
-        if self.closed or len(body) <= FRAME_SIZE_MAX or self.headers.is_gzip:
-            self.send(head + body)
+        if self.closed or len(body) <= FRAME_SIZE_MAX or (self.headers.is_gzip and _is_compressible(body)):
+            self.send(head + bytes(body))
             return
         if not self.headers_sent:
             self._send_headers()

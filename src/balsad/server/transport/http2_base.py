@@ -52,6 +52,8 @@ PASSING_CALLS_MAX: Final = 16
 # queued data is moved to the output in portions of at most 1 MiB.
 OUT_PIECES_MAX: Final = 384
 PUMPED_PIECES_MAX: Final = 128
+FLUSHED_BYTES_MAX: Final = 4 << 20
+"""Queued bytes that are written in one event-loop iteration, however fast the client reads."""
 CLOSE_TIMEOUT_S: Final = 10.0
 DRAIN_PING: Final = b"draining"
 KEEPALIVE_PING: Final = b"alive\x00\x00?"
@@ -133,6 +135,7 @@ class Http2Base:
         "is_loopback",
         "is_inner",
         "pumped_bytes",
+        "_is_pump_due",
         "resets",
     )
 
@@ -216,6 +219,7 @@ class Http2Base:
         self.is_loopback: bool = getattr(sink, "is_loopback", False)
         """Whether its calls serve requests that were admitted already; the intake must not delay those."""
         self.is_inner: bool = getattr(sink, "is_inner", False)
+        self._is_pump_due = False
         self.pumped_bytes = 0
         self.resets = 0
 
@@ -308,6 +312,7 @@ class Http2Base:
         out = self.out
         # Output added meanwhile is also written here.
         self.is_dirty = True
+        pumped_before = self.pumped_bytes
         while out and self.state != CLOSED:
             if self.out_is_large and self.plain_sink is not None:
                 pieces = out.copy()
@@ -319,7 +324,12 @@ class Http2Base:
                 out.clear()
                 self.sink.write(data)
             if self.waiting and not self.paused:
-                self._pump_waiting()
+                if self.pumped_bytes - pumped_before < FLUSHED_BYTES_MAX:
+                    self._pump_waiting()
+                elif not self._is_pump_due:
+                    assert self.server.scheduler is not None
+                    self._is_pump_due = True
+                    self.server.scheduler.call_soon(self._pump_later)
         self.is_dirty = False
         if self.is_backlogged and self.queued_bytes <= self._backlog_bytes_max():
             # Not at once: the member also flushes in the middle of applying entries.
@@ -329,6 +339,12 @@ class Http2Base:
         # answer the client's next WINDOW_UPDATE with a reset, and discard what the kernel has not sent yet.
         if self.goaway_sent and not self.streams and not (self.pumped_bytes and self.server.draining):
             self._close_sink()
+
+    def _pump_later(self) -> None:
+        self._is_pump_due = False
+        if self.state != CLOSED:
+            self._pump_waiting()
+            self.flush()
 
     def forget(self, stream: Stream) -> None:
         """Remove a stream that has ended on this side."""

@@ -130,7 +130,7 @@ class Stream:
                 total += len(memoryview(chunk.obj))
         return total
 
-    def queue(self, head: bytes, data: bytes) -> None:
+    def queue(self, head: bytes, data: bytes | memoryview) -> None:
         """Queue `head` and `data`; they are sent as soon as the windows and the socket allow it."""
         connection = self.connection
         if not connection.can_queue():

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from balsad.errors import FutureRevError
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
-from balsad.server.core.kv import execute
+from balsad.server.core.kv import execute, sliced
+from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.requests import txn_of
+from balsad.server.core.kv.responses import delete_response, inner_header
 from balsad.server.mvcc import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
@@ -157,5 +161,51 @@ def test_short_txns_are_answered_immediately(tmp_path: Path) -> None:
                 call = new_call()
                 api.txn(call.given, request.SerializeToString())
                 assert call.messages == [wanted], request
+
+    in_loop(scenario())
+
+
+def test_sliced_compares_equal_atomic_ones(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path) as life:
+            await filled(life)
+            member, api = life.member, api_of(life)
+            spans = [(b"k", b"l"), (b"x", b"y"), (b"k001", b""), (b"x", b"")]
+            for target, result, (key, end) in itertools.product(range(5), range(4), spans):
+                compare = rpc.Compare(key=key, range_end=end, target=target, result=result)
+                request = rpc.TxnRequest(compare=[compare], success=[ranged()], failure=[ranged(revision=1 << 40)])
+                call = new_call()
+                api.txn(call.given, request.SerializeToString())
+                await life.until(lambda call=call: call.status)
+                try:
+                    wanted = execute.read(
+                        member.store, txn_of(request), member.applier.header.at, member.applier.counts
+                    )
+                except FutureRevError as error:
+                    assert call.status == (error.code, error.text), compare
+                else:
+                    assert call.messages == [wanted], compare
+            assert member.store.range_jobs == []
+
+    in_loop(scenario())
+
+
+def test_the_ranges_of_a_long_write_equal_atomic_ones(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        async with running(tmp_path) as life:
+            await filled(life)
+            store = life.member.store
+            txn = store.write_apart()
+            for number in range(sliced.KEYS_AT_ONCE):
+                txn.put(b"k5-%d" % number, b"%d" % (number % 7))
+            previous = txn.range(b"k1", b"k2").kvs
+            response = b"".join(sliced.delete_range(store, txn, b"k1", b"k2", True))
+            assert response == delete_response(inner_header(txn.revision), len(previous), previous)
+            extras = [{"revision": 400}, {"count_only": True}, {"keys_only": True}, {"min_mod_revision": 300}]
+            for target, order, limit, extra in itertools.product(range(5), range(3), (0, 30), extras):
+                request = ranged(sort_target=target, sort_order=order, limit=limit, **extra).request_range
+                wanted = execute_range(txn, request, inner_header)
+                assert b"".join(sliced.read_range(store, txn, request)) == wanted, request
+            txn.end()
 
     in_loop(scenario())

@@ -30,11 +30,16 @@ def delete(**fields: Any) -> tuple[str, Any]:
 
 
 REVOKE = "lease_revoke", rpc.LeaseRevokeRequest(ID=LEASE)
+TXN = (
+    "txn",
+    rpc.TxnRequest(success=[{"request_delete_range": {"key": b"k", "range_end": b"k%d" % end}} for end in range(1, 9)]),
+)
 
 
 async def fill(life: Running) -> None:
     writes = life.member.applier.long_writes
     writes.keys_min, writes.at_once = KEYS // 2, SLICE
+    writes.txn_keys_min = writes.keys_min
     await ask(life, "lease_grant", rpc.LeaseGrantRequest(ID=LEASE, TTL=1000))
     for number in range(KEYS):
         await ask(life, "put", rpc.PutRequest(key=b"k%03d" % number, value=b"v%d" % number, lease=LEASE))
@@ -111,8 +116,12 @@ def test_readers_never_see_a_partial_write(tmp_path: Path, request_: tuple[str, 
     in_loop(scenario())
 
 
-@pytest.mark.parametrize("request_", [delete(), REVOKE], ids=["delete", "revoke"])
-def test_a_write_interrupted_by_a_kill_is_reapplied_in_full(tmp_path: Path, request_: tuple[str, Any]) -> None:
+@pytest.mark.parametrize("request_", [delete(), REVOKE, TXN], ids=["delete", "revoke", "txn"])
+def test_a_write_interrupted_by_a_kill_is_reapplied_in_full(
+    tmp_path: Path, request_: tuple[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("balsad.base.slices.SLICE_S", 0.0)
+
     async def scenario() -> None:
         async with running(tmp_path / "a", backend_batch_interval_s=3600.0) as life:
             await fill(life)

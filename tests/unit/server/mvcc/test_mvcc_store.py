@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import tracemalloc
 from collections.abc import Callable
 
 import pytest
@@ -12,6 +13,7 @@ from balsad.server.config.build_info import is_compiled
 from balsad.server.env.real import real_env
 from balsad.server.lease import Lessor
 from balsad.server.mvcc import NoLeases, RangeJob, Store, StoreBackend, changed_since, key_of, lease_of, value_of
+from balsad.server.mvcc.history import change_count, pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.restore import FREEZE_KEYS_MIN
 from balsad.server.mvcc.revision import KEY_BUCKET, revision_key
@@ -517,7 +519,7 @@ def test_compaction_steps_are_bounded_for_keys_and_txns_with_many_revisions() ->
     assert steps > (500 + 400) // batch
     assert job.deleted == job.grouped == 900
     assert len(store.backend.scan(b"key", b"", None)) == rows - 900 + 51
-    assert store.index.history == {b"hot": [(last, 0, 2, 501)]}
+    assert store.index.history == {b"hot": pack_change(last, 0, 2, 501)}
 
 
 @pytest.mark.skipif(is_compiled(), reason="compiled modules keep their own copies of constants")
@@ -628,7 +630,7 @@ def test_a_restart_finds_every_revision_of_every_key() -> None:
     assert again.index.live == store.index.live
     assert again.index.history == store.index.history
     assert again.index.dead == store.index.dead
-    assert {key: len(changes) for key, changes in again.index.history.items()} == {b"a": 4, b"b": 2, long: 4}
+    assert {key: change_count(changes) for key, changes in again.index.history.items()} == {b"a": 4, b"b": 2, long: 4}
 
 
 @pytest.mark.parametrize(
@@ -648,3 +650,14 @@ def test_a_corrupt_row_is_reported(name: bytes, kv: bytes) -> None:
 
     with pytest.raises(StorageError, match=f"memory: bucket key, row {name.hex()}: expected .*, found {kv.hex()}"):
         open_store(backend)
+
+
+def test_an_old_revision_takes_at_most_40_bytes_in_the_index() -> None:
+    index = KeyIndex()
+    tracemalloc.start()
+    try:
+        for revision in range(10_000):
+            index.put(b"%d" % (revision % 50), revision + 1000, 0)
+        assert tracemalloc.get_traced_memory()[0] <= 40 * 10_000
+    finally:
+        tracemalloc.stop()

@@ -85,11 +85,7 @@ class LeaseApi:
             return
         remaining = int(lessor.remaining(request.ID, self._parts.env.clock.monotonic()))
         keys = lessor.keys_of(lease) if request.keys else []
-        if len(keys) > MANY and not self._parts.auth.enabled:
-            times = rpc_pb2.LeaseTimeToLiveResponse(ID=request.ID, TTL=remaining, grantedTTL=lease.ttl_s)
-            self._lists.begin(call, keys_in_order(self._parts.header_now() + times.SerializeToString(), keys))
-            return
-        self._send_ttl(call, request.ID, remaining, lease.ttl_s, sorted(keys))
+        self._send_ttl(call, request.ID, remaining, lease.ttl_s, keys)
 
     def _respond_without_ttl(self, call: Call, lease_id: int, error: RequestError) -> None:
         if isinstance(error, LeaseNotFoundError):
@@ -100,20 +96,29 @@ class LeaseApi:
 
     def _send_ttl(self, call: Call, lease_id: int, ttl: int, granted: int, keys: Iterable[bytes]) -> None:
         auth = self._parts.auth
-        response = rpc_pb2.LeaseTimeToLiveResponse(ID=lease_id, TTL=ttl, grantedTTL=granted, keys=keys)
-        message = self._parts.header_now() + response.SerializeToString()
-        if response.keys and auth.enabled:
-            # Names of keys are shown only to users who may read them.
-            def check(who: Identity) -> None:
-                for key in response.keys:
-                    auth.check_range(who, key, b"")
+        names = list(keys)
 
+        def check(who: Identity) -> None:
+            """Names of keys are shown only to users who may read them."""
+            # An administrator may read all keys, but the check also refuses an outdated token.
+            for key in names[:1] if auth.is_admin(who) else names:
+                auth.check_range(who, key, b"")
+
+        def respond() -> bytes | None:
+            response = rpc_pb2.LeaseTimeToLiveResponse(ID=lease_id, TTL=ttl, grantedTTL=granted)
+            if len(names) > MANY:
+                self._lists.begin(call, keys_in_order(self._parts.header_now() + response.SerializeToString(), names))
+                return None
+            response.keys.extend(sorted(names))
+            return self._parts.header_now() + response.SerializeToString()
+
+        if names and auth.enabled:
             try:
-                self._service.access.read(call, check, lambda: message)
+                self._service.access.read(call, check, respond)
             except RequestError as error:
                 # The leader has responded already, so the refusal must be sent from here.
                 call.fail(error.code, error.text)
-        else:
+        elif (message := respond()) is not None:
             call.respond(message)
 
     def leases(self, call: Call, request: rpc_pb2.LeaseLeasesRequest) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.merge_sort import MergeSort
@@ -46,9 +45,8 @@ def keys_in_order(head: bytes, keys: list[bytes]) -> Iterator[bytes]:
     parts = [head]
     while not sort.step(AT_ONCE):
         yield b""
-    sorted_chunks = iter(sort.stretches)
-    while chunks := list(islice(sorted_chunks, AT_ONCE // 1024)):
-        parts += [bytes_field(_KEY, key) for chunk in chunks for key in chunk]
+    for chunk in sort.stretches:
+        parts.append(b"".join([bytes_field(_KEY, key) for key in chunk]))
         yield b""
     yield b"".join(parts)
 

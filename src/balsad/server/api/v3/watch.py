@@ -29,7 +29,7 @@ from balsad.server.observe.logs import get_logger
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from collections.abc import KeysView
+    from collections.abc import KeysView, Sequence
 
     from balsad.server.core.service import Service
     from balsad.server.mvcc import WatchBatch
@@ -54,6 +54,9 @@ TOO_LONG: Final = "etcdserver: too many requests: the total size of the watched 
 
 _REPORTED_ERRORS: Final = (InvalidAuthTokenError, AuthOldRevisionError, UserEmptyError)
 """Errors that are sent to the client as they are; all others become a denied permission."""
+_FRAGMENT: Final = b"\x38\x01"
+_FRAGMENT_STRIDES: Final = (1024, 32, 1)
+"""Numbers of events that are added to a fragment together, as long as they fit."""
 INVALID_WATCH_ID: Final = -1
 PROGRESS_RETRY_S: Final = 0.1
 MANY_WATCHES: Final = 10_000
@@ -109,7 +112,7 @@ class _WatchCall:
         self._header = api.parts.header
         self._store = api.parts.store
         self._call = call
-        self._stream = self._store.watchers.open(self._deliver, self._free_bytes)
+        self._stream = self._store.watchers.open(self._deliver, self._free_bytes, takes_encoded=True)
         call.on_writable = self._resume
         self._options: dict[int, _WatchOptions] = {}
         self._progress_timer: asyncio.TimerHandle | None = None
@@ -207,6 +210,7 @@ class _WatchCall:
                 request.watch_id,
                 no_put=rpc_pb2.WatchCreateRequest.NOPUT in filters,
                 no_delete=rpc_pb2.WatchCreateRequest.NODELETE in filters,
+                wants_previous=request.prev_kv,
             )
         except RequestError as error:
             reason = error.text
@@ -272,14 +276,11 @@ class _WatchCall:
             self._send_canceled(watch_id, batch.revision, batch.compact_revision)
             return True
         head = self._header.at(batch.revision)
-        if options is None or not batch.events:
+        if options is None or (not batch.events and batch.sizes is None):
             # A progress notification, of a watcher or of the whole stream.
             call.send(head + _id_field(watch_id))
             return True
         options.elide_progress = True
-        if options.fragment and len(batch.events) > 1:
-            self._send_fragments(head + options.id_field, self._events(batch, options))
-            return True
         # All watchers of a batch get the same bytes.
         if options.previous:
             body = batch.encoded_with_prev
@@ -289,7 +290,10 @@ class _WatchCall:
             body = batch.encoded
             if not body:
                 body = batch.encoded = self._body(batch, options)
-        if len(body) > SHARED_MIN:
+        if options.fragment and len(batch.events) != 1:
+            sizes = batch.sizes or [1 + len(uvarint(len(event))) + len(event) for event in self._events(batch, options)]
+            self._send_fragments(head + options.id_field, body, sizes)
+        elif len(body) > SHARED_MIN:
             call.send_shared(head + options.id_field, body)
         else:
             call.send(b"%b%b%b" % (head, options.id_field, body) if watch_id else head + body)
@@ -308,19 +312,20 @@ class _WatchCall:
             return [event.encoded_with_prev(self._store) for event in batch.events]
         return [event.encoded for event in batch.events]
 
-    def _send_fragments(self, head: bytes, events: list[bytes]) -> None:
-        limit = self._api.parts.config.max_request_bytes
-        at = 0
-        while at < len(events):
-            size = len(head)
-            start = at
-            while at < len(events):
-                size += len(events[at]) + 6
-                if at > start and size >= limit:
-                    break
-                at += 1
-            more = b"\x38\x01" if at < len(events) else b""
-            self._call.send(_with_events(head + more, events[start:at]))
+    def _send_fragments(self, head: bytes, body: bytes, sizes: Sequence[int]) -> None:
+        """Send the events in `body`, which have these sizes, in messages below the size limit of requests."""
+        room = self._api.parts.config.max_request_bytes - len(head) - len(_FRAGMENT)
+        view = memoryview(body)
+        at = start = 0
+        while at < len(sizes):
+            size = sizes[at]
+            at += 1
+            for stride in _FRAGMENT_STRIDES:
+                while at < len(sizes) and size + (more := sum(sizes[at : at + stride])) < room:
+                    size += more
+                    at += stride
+            self._call.send_shared(head + _FRAGMENT if at < len(sizes) else head, view[start : start + size])
+            start += size
 
     # Progress.
 

@@ -91,7 +91,7 @@ class Applier:
         self.applied_term = self.consistent_term
         self.conf_state = booted.log_storage.snapshot().conf_state or ConfState()
         self.counts = Tally()
-        self.long_writes = LongWrites(self.store, self.lessor, self.auth, self.header, self.counts)
+        self.long_writes = LongWrites(parts, self.auth, self.counts)
         self._long: LongWrite | None = None
         self._entry: Entry | None = None
         self._term_before = self.consistent_term
@@ -131,6 +131,7 @@ class Applier:
         at = self.applied_index + 1 - entries[0].index
         if at < 0:
             raise AssertionError(f"entries start at {entries[0].index}, but {self.applied_index} was applied last")
+        self.long_writes.batch_keys = 0
         count = len(entries)
         while at < count:
             entry = entries[at]
@@ -238,6 +239,8 @@ class Applier:
                 if entry.type != ENTRY_NORMAL or (parsed := read(entry.data, tag)) is None:
                     break
                 request_id, request, who = parsed
+            if not is_put and request.may_scan and self.long_writes.is_long_txn(request):
+                break
             # The log keeps the entry for a long time, but the request is no longer needed.
             entry.context = None
             at += 1
@@ -370,12 +373,14 @@ class Applier:
             entry = self._entry
             assert entry is not None
             if is_new and not self._may_refuse and len(entry.data) * COST_MAX < self.quota.bytes_left:
-                self._begin_long(self.long_writes.txn(request, who), "txn", pending, began)
+                self._begin_long(self.long_writes.txn(request, who, pending is not None), "txn", pending, began)
                 return
             field, request = "txn", request if isinstance(request, Txn) else txn_in(request)
         try:
             if is_new and not self.alarms.corrupt:
-                work = self.long_writes.work(field, request, who)
+                work = self.long_writes.work(field, request, who, pending is not None)
+                if field == "txn" and self._is_long_txn(request):
+                    work = self.long_writes.txn(request, who, pending is not None)
                 if work is not None:
                     self._begin_long(work, field, pending, began)
                     return
@@ -396,6 +401,15 @@ class Applier:
             self._listener.on_no_space(ResolveLater(pending, result))
             return
         pending.resolve(result)
+
+    def _is_long_txn(self, txn: Txn) -> bool:
+        quota = self.quota
+        return (
+            txn.may_scan
+            and quota.fits(txn.cost)
+            and not quota.is_barred(txn.cost)
+            and self.long_writes.is_long_txn(txn)
+        )
 
     def _dispatch(self, field: str, request: Any, who: Identity, is_new: bool, is_awaited: bool) -> Result | None:
         cluster_effect = self.cluster.apply_request(field, request, is_new)

@@ -1,14 +1,16 @@
-"""A transaction with very many operations as a long write: see `long_writes`."""
+"""A transaction with very many operations or keys as a long write: see `long_writes`."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from balsad.base.error_values import without_frames
 from balsad.base.slices import in_slices
 from balsad.errors import RequestError
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.read import txn_in
 from balsad.server.core.kv.requests import Txn
+from balsad.server.core.kv.sliced import KEYS_AT_ONCE
 
 if TYPE_CHECKING:
     from balsad.server.auth import Identity
@@ -29,16 +31,21 @@ def apply_large_txn(
     counts: Tally,
     request: Txn | rpc_pb2.TxnRequest,
     who: Identity,
+    minor: int,
+    is_awaited: bool,
 ) -> Work:
     """The txn must be certain to fit the quota. If the work is abandoned, none of it becomes visible."""
     write = store.write_apart()
     lessor.begin_long_write()
 
-    def run() -> bytes:
+    def run() -> bytes | RequestError:
         txn = request if isinstance(request, Txn) else txn_in(request)
         if auth.store.enabled:
             auth.check_txn(who, txn)
-        return execute.apply(store, lessor, txn, header.at, counts, write)
+        try:
+            return execute.apply(store, lessor, txn, header.at, counts, write, is_awaited)
+        except RequestError as refusal:
+            return execute.first_error(store, lessor, txn, without_frames(refusal), minor)
 
     def end() -> None:
         write.end()
@@ -49,5 +56,7 @@ def apply_large_txn(
     except RequestError:
         end()
         raise
+    while not write.prepare_end(KEYS_AT_ONCE):
+        yield b""
     end()
     yield response

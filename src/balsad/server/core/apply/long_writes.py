@@ -13,12 +13,16 @@ Source: our own. In etcd, too, puts and linearizable reads wait for one long app
 from __future__ import annotations
 
 from collections.abc import Iterator
+from io import BytesIO
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.errors import LeaseNotFoundError
+from balsad.base.merge_sort import MergeSort
+from balsad.errors import LeaseNotFoundError, RequestError
 from balsad.server.core.apply.large_txn import apply_large_txn
 from balsad.server.core.apply.tally import go_name
-from balsad.server.core.kv.requests import delete_of
+from balsad.server.core.kv.execute import reads_values
+from balsad.server.core.kv.ranges import fetched
+from balsad.server.core.kv.requests import DELETE, RANGE, TXN, Txn, delete_of
 from balsad.server.core.kv.responses import HeaderBytes, delete_response, delete_rows
 from balsad.server.raft import EntryType
 
@@ -27,7 +31,8 @@ if TYPE_CHECKING:
     from balsad.server.core.apply.auth import AuthApplier
     from balsad.server.core.apply.tally import Tally
     from balsad.server.core.log.propose import Pending
-    from balsad.server.lease import Lessor
+    from balsad.server.core.parts import Parts
+    from balsad.server.lease import Lease, Lessor
     from balsad.server.mvcc import Store
     from balsad.server.proto import rpc_pb2
     from balsad.server.raft import Entry
@@ -36,7 +41,13 @@ KEYS_MIN: Final = 5000
 """A write of this many keys is long; fewer take less than 10 ms."""
 AT_ONCE: Final = 4000
 
-Work = Iterator[bytes]
+PREVIOUS_BYTES_AT_ONCE: Final = 4 << 20
+_ROW_BYTES: Final = 2048
+"""Reading this much of a value counts as one key."""
+_DEPTH_MAX: Final = 50
+"""Deeper txns, which only etcd members accept, need a raised recursion limit. So they are applied at once."""
+
+Work = Iterator[bytes | RequestError]
 """Yields b"" after each slice and the response, if any, at the end.
 
 Raises a RequestError before anything is changed.
@@ -67,79 +78,159 @@ class LongWrite:
 
 
 class LongWrites:
-    """Finds the long requests, those of `keys_min` keys or more, and applies `at_once` keys in a slice."""
+    """Finds the long requests, and applies `at_once` keys in a slice.
 
-    __slots__ = ("_auth", "_counts", "_header", "_lessor", "_store", "at_once", "keys_min")
+    A request is long if it brings the keys of its batch to `keys_min`: many leases may expire together.
+    """
 
-    def __init__(self, store: Store, lessor: Lessor, auth: AuthApplier, header: HeaderBytes, counts: Tally) -> None:
+    def __init__(self, parts: Parts, auth: AuthApplier, counts: Tally) -> None:
         self.keys_min = KEYS_MIN
+        self.txn_keys_min = KEYS_MIN
         self.at_once = AT_ONCE
-        self._store = store
-        self._lessor = lessor
+        self.batch_keys = 0
+        """Keys that ranges, deletes and revocations have touched since the applier has reset this."""
+        self._store = parts.store
+        self._backend = parts.booted.backend
+        self._lessor = parts.lessor
+        self._header = parts.header
+        self._minor = parts.config.level.minor
         self._auth = auth
-        self._header = header
         self._counts = counts
 
-    def txn(self, request: Any, who: Identity) -> Work:
+    def txn(self, request: Any, who: Identity, is_awaited: bool) -> Work:
         """The slices of a large txn, given as a Txn or as a message."""
-        return apply_large_txn(self._store, self._lessor, self._auth, self._header, self._counts, request, who)
+        return apply_large_txn(
+            self._store, self._lessor, self._auth, self._header, self._counts, request, who, self._minor, is_awaited
+        )
 
-    def work(self, field: str, request: Any, who: Identity) -> Work | None:
+    def is_long_txn(self, txn: Txn) -> bool:
+        keys = 0
+        level = [txn]
+        for _ in range(_DEPTH_MAX):
+            nested: list[Txn] = []
+            for inner in level:
+                for compare in inner.compares:
+                    keys += self._cost(compare[2], compare[5], reads_values(compare))
+                for kind, key, end, _, _, wants_previous, request in inner.success + inner.failure:
+                    if kind == DELETE:
+                        keys += self._cost(key, end, wants_previous)
+                    elif kind == RANGE:
+                        keys += self._range_cost(request)
+                    elif kind == TXN:
+                        nested.append(request)
+            if not nested:
+                return self._exceeds(keys, self.txn_keys_min)
+            level = nested
+        return False
+
+    def _exceeds(self, keys: int, keys_min: int) -> bool:
+        self.batch_keys += keys
+        return keys > 0 and self.batch_keys >= keys_min
+
+    def _cost(self, key: bytes, end: bytes, with_values: bool) -> int:
+        """The work for the live keys of a range, in keys with small values."""
+        return self._store.index.count(key, end) * (self._value_cost() if with_values else 1) if end else 0
+
+    def _range_cost(self, request: rpc_pb2.RangeRequest) -> int:
+        store = self._store
+        if request.revision > 0:
+            return store.size_of(request.key, request.range_end, 1) * self._value_cost()
+        keys = 0 if request.count_only else store.index.count(request.key, request.range_end)
+        return min(keys, fetched(request) or keys) * self._value_cost()
+
+    def _value_cost(self) -> int:
+        """An estimate, from the average size of a row."""
+        store = self._store
+        rows = store.key_count + store.current_revision - max(0, store.compact_revision)
+        return 1 + self._backend.size // (max(rows, 1) * _ROW_BYTES)
+
+    def work(self, field: str, request: Any, who: Identity, is_awaited: bool) -> Work | None:
         """The slices of a long request; None for any other. Raises: RequestError."""
         store = self._store
         auth = self._auth
         if field == "delete_range":
-            if store.key_count < self.keys_min or not request.range_end:
-                return None
-            if store.index.count(request.key, request.range_end) < self.keys_min:
+            if not self._exceeds(self._cost(request.key, request.range_end, request.prev_kv), self.keys_min):
                 return None
             if auth.store.enabled:
                 auth.check_operation(who, delete_of(request))
             self._counts.add(int(request.prev_kv), deletes=1)
-            return delete_range(store, self._lessor, self._header, request, self.at_once)
+            return delete_range(store, self._lessor, self._header, request, self.at_once, is_awaited)
         if field == "lease_revoke":
             lease = self._lessor.lookup(request.ID)
-            if lease is None or len(lease.keys) < self.keys_min:
+            if lease is None or not self._exceeds(len(lease.keys), self.keys_min):
                 return None
-            if auth.store.enabled:
-                auth.check_revoke(who, request)
-            self._counts.leases_revoked += 1
-            self._counts.add(0, deletes=len(lease.keys))
-            return revoke(store, self._lessor, self._header, request.ID, self.at_once)
+            return self._revoke(lease, who)
         return None
+
+    def _revoke(self, lease: Lease, who: Identity) -> Work:
+        users = self._auth.store
+        if users.enabled and not users.is_admin(who):
+            for count, key in enumerate(lease.keys, 1):
+                users.check_put(who, key)
+                if not count % self.at_once:
+                    yield b""
+        self._counts.leases_revoked += 1
+        self._counts.add(0, deletes=len(lease.keys))
+        yield from revoke(self._store, self._lessor, self._header, lease.id, self.at_once)
 
 
 def delete_range(
-    store: Store, lessor: Lessor, header: HeaderBytes, request: rpc_pb2.DeleteRangeRequest, at_once: int
+    store: Store,
+    lessor: Lessor,
+    header: HeaderBytes,
+    request: rpc_pb2.DeleteRangeRequest,
+    at_once: int,
+    is_awaited: bool,
 ) -> Work:
     key, end = request.key, request.range_end
     write = store.write_apart()
     lessor.begin_long_write()
-    deleted = 0
-    previous: list[bytes] = []
+    response = BytesIO()
+    response.write(delete_response(header.at(store.current_revision + 1), store.index.count(key, end), ()))
     while True:
-        if request.prev_kv:
-            previous.append(delete_rows(write.range(key, end, limit=at_once).kvs))
-        keys = write.delete_first(key, end, at_once)
-        deleted += len(keys)
-        if len(keys) < at_once:
+        count = at_once
+        if request.prev_kv and is_awaited:
+            previous = _first_values(store, key, end, (at_once + 3) // 4)
+            response.write(delete_rows(previous))
+            count = max(len(previous), 1)
+        if len(write.delete_first(key, end, count)) < count:
             break
         yield b""
-    revision = write.end()
+    while not write.prepare_end(at_once):
+        yield b""
+    write.end()
     lessor.end_long_write()
-    yield delete_response(header.at(revision), deleted, ()) + b"".join(previous)
+    yield response.getvalue()
+
+
+def _first_values(store: Store, key: bytes, end: bytes, count: int) -> list[bytes]:
+    """The first KeyValues of a range: up to `count`, and fewer if they are large."""
+    kvs: list[bytes] = []
+    size = 0
+    for found in store.index.keys(key, end, count):
+        kvs.append(store.look_up(found, store.index.live[found]))
+        size += len(kvs[-1])
+        if size >= PREVIOUS_BYTES_AT_ONCE:
+            break
+    return kvs
 
 
 def revoke(store: Store, lessor: Lessor, header: HeaderBytes, lease_id: int, at_once: int) -> Work:
     lease = lessor.lookup(lease_id)
     if lease is None:
         raise LeaseNotFoundError
-    keys = lease.sorted_keys()
-    yield b""
+    sort = MergeSort(lease.keys)
+    while not sort.step(at_once):
+        yield b""
     write = store.write_apart()
     lessor.begin_long_write()
-    for start in range(0, len(keys), at_once):
-        write.delete_keys(keys[start : start + at_once])
+    keys: list[bytes] = []
+    for stretch in sort.stretches:
+        keys += stretch
+        for start in range(0, len(stretch), at_once):
+            write.delete_keys(stretch[start : start + at_once])
+            yield b""
+    while not write.prepare_end(at_once):
         yield b""
     # The lease and its keys are deleted in one commit.
     lessor.revoke(lease_id, deleted=keys)

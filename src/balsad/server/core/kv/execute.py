@@ -16,6 +16,7 @@ from balsad.base.error_values import without_frames
 from balsad.base.slices import checkpoint
 from balsad.base.wire import uvarint
 from balsad.errors import CompactedError, FutureRevError, KeyNotFoundError, LeaseNotFoundError, RequestError
+from balsad.server.core.kv import sliced
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.requests import (
     DELETE,
@@ -48,6 +49,7 @@ from balsad.server.core.kv.responses import (
     delete_response,
     inner_header,
     put_response,
+    response_head,
     txn_head,
 )
 from balsad.server.mvcc import KeyMeta, lease_of, value_of
@@ -176,9 +178,9 @@ def apply(
         tally.txns += 1
     parts = [b""]
     if write is not None:
-        _write_all(write, operations, parts, tally)
+        _write_all(store, write, operations, parts, tally)
         parts[0] = txn_head(header(write.revision), succeeded)
-        return b"".join(parts)
+        return sliced.join(parts)
     if txn.is_flat and not deletes and puts <= 1:
         if not is_awaited:
             for _, key, key_field, value_field, lease, _, _ in operations:
@@ -191,7 +193,7 @@ def apply(
     else:
         write = store.write()
         try:
-            _write_all(write, operations, parts, tally)
+            _write_all(store, write, operations, parts, tally)
         finally:
             write.end()
     parts[0] = txn_head(header(store.current_revision), succeeded)
@@ -262,7 +264,7 @@ def _hold(store: Store, compares: list[Compare]) -> int:
     for target, result, key, number, value, end in compares:
         scanned += 1
         if end:
-            if not _holds_for_all(store, target, result, key, number, value, end):
+            if not _holds_for_all(store, (target, result, key, number, value, end)):
                 return -scanned
             continue
         if target == VALUE:
@@ -288,25 +290,41 @@ def _hold(store: Store, compares: list[Compare]) -> int:
     return scanned
 
 
-def _holds_for_all(store: Store, target: int, result: int, key: bytes, number: int, value: bytes, end: bytes) -> bool:
-    holds = _HOLDS[result]
-    if target in (VALUE, LEASE):
-        # One value at a time, until the first that fails: the range may be larger than memory.
-        keys, metas, count = store.index.select(key, end, store.current_revision, 0)
-        for at in range(count):
-            kv = store.look_up(keys[at], metas[at])
-            if target == VALUE:
-                actual = value_of(kv)
-                order = (actual > value) - (actual < value)
-            else:
-                lease = lease_of(kv)
-                order = (lease > number) - (lease < number)
-            if not holds[order]:
+def _holds_for_all(store: Store, compare: Compare) -> bool:
+    is_empty = True
+    for keys, metas in sliced.scan(store, compare[2], compare[5], store.current_revision):
+        if not keys:
+            continue
+        is_empty = False
+        if not reads_values(compare):
+            if not holds_for(compare, [], metas):
                 return False
-        return count > 0 or (target == LEASE and holds[(number < 0) - (number > 0)])
+            continue
+        # A few values at a time, until the first that fails: the range may be larger than memory.
+        for kvs in sliced.load(store, keys, metas):
+            if not holds_for(compare, kvs, []):
+                return False
+    return not is_empty or holds_for(compare, [], [])
+
+
+def reads_values(compare: Compare) -> bool:
+    return compare[0] in (VALUE, LEASE)
+
+
+def holds_for(compare: Compare, kvs: list[bytes], metas: list[KeyMeta]) -> bool:
+    """Whether a compare holds for some keys of its range, or, without any, for an empty range.
+
+    It needs the `kvs` of the keys if it `reads_values`, else their `metas`.
+    """
+    target, result, _, number, value, _ = compare
+    holds = _HOLDS[result]
+    if target == VALUE:
+        return bool(kvs) and all(holds[(actual > value) - (actual < value)] for actual in map(value_of, kvs))
     numbers: set[int] = set()
-    if target < VALUE:
-        numbers = set(map(itemgetter(0 if target == MOD else 3 if target == VERSION else 2), store.metas(key, end)))
+    if target == LEASE:
+        numbers = set(map(lease_of, kvs))
+    elif target < VALUE:
+        numbers = set(map(itemgetter(0 if target == MOD else 3 if target == VERSION else 2), metas))
     # For a range without keys all numbers are 0.
     numbers = numbers or {0}
     return (
@@ -375,7 +393,7 @@ def _put_one(store: Store, operations: list[Operation], parts: list[bytes]) -> N
             add_response(parts, RANGE_TAG, execute_range(store, request, inner_header))
 
 
-def _write_all(txn: WriteTxn, operations: list[Operation], parts: list[bytes], tally: Tally) -> None:
+def _write_all(store: Store, txn: WriteTxn, operations: list[Operation], parts: list[bytes], tally: Tally) -> None:
     """Run any operations at one revision."""
     revision = -1
     inner = b""
@@ -390,6 +408,10 @@ def _write_all(txn: WriteTxn, operations: list[Operation], parts: list[bytes], t
             add_put(parts, inner, previous)
         elif kind == GET:
             add_found(parts, inner or inner_header(txn.revision), txn.get(key))
+        elif kind == DELETE and field and store.is_apart:
+            _add_parts(parts, DELETE_TAG, sliced.delete_range(store, txn, key, field, flag))
+        elif kind == RANGE and store.is_apart:
+            _add_parts(parts, RANGE_TAG, sliced.read_range(store, txn, request))
         elif kind == DELETE:
             gone = txn.range(key, field).kvs if flag else []
             deleted = txn.delete_range(key, field)
@@ -406,8 +428,13 @@ def _write_all(txn: WriteTxn, operations: list[Operation], parts: list[bytes], t
         else:
             checkpoint()
             nested = [txn_head(EMPTY_HEADER, flag)]
-            _write_all(txn, request, nested, tally)
-            add_response(parts, TXN_TAG, b"".join(nested))
+            _write_all(store, txn, request, nested, tally)
+            _add_parts(parts, TXN_TAG, nested)
+
+
+def _add_parts(parts: list[bytes], tag: int, response: list[bytes]) -> None:
+    parts.append(response_head(tag, sum(map(len, response))))
+    parts += response
 
 
 def _kept(operation: Operation, previous: bytes) -> tuple[bytes, int]:

@@ -86,6 +86,7 @@ class Txn:
         "is_serializable",
         "lacks_key",
         "may_repeat",
+        "may_scan",
         "success",
     )
 
@@ -100,6 +101,10 @@ class Txn:
         self.is_flat = True  # only GET, RANGE, PUT and DELETE
         self.may_repeat = False  # a branch may change one key twice
         self.lacks_key = False  # a compare or an operation has no key
+        self.may_scan = False  # it has a key range or a nested txn, so the stored data may decide its work
+        for compare in compares:
+            if compare[5]:
+                self.may_scan = True
         self._add_up(success)
         if failure:
             self._add_up(failure)
@@ -116,16 +121,18 @@ class Txn:
             kind = operation[0]
             if kind == GET or kind == RANGE:  # noqa: SIM109 - a tuple would be built each time
                 if kind == RANGE:
-                    self.has_ranges = True
+                    self.has_ranges = self.may_scan = True
                 if not operation[5]:
                     self.is_serializable = False
             elif kind == DELETE:
                 deletes += 1
+                if operation[2]:
+                    self.may_scan = True
             elif kind == TXN:
                 checkpoint()
                 nested: Txn = operation[6]
                 self.is_readonly = self.is_flat = False
-                self.may_repeat = True
+                self.may_repeat = self.may_scan = True
                 cost += nested.cost
             elif kind == NOTHING:
                 checkpoint()

@@ -28,6 +28,8 @@ class UnsyncedWatchers:
         watchers = self._watchers
         if watchers.wants_sync and (watchers.wants_sync_soon or not self._is_resting):
             self._timers.once("watch sync", SYNC_SOON_S, self._sync)
+        if watchers.wants_large_step:
+            self._timers.once("watch large", 0, self._large_step)
         if watchers.wants_retry:
             self._timers.once("watch retry", RETRY_S, self._retry)
 
@@ -35,6 +37,11 @@ class UnsyncedWatchers:
         self._is_resting = True
         self._timers.once("watch rest", SYNC_S, self._end_rest)
         self._watchers.sync_step()
+        self._flush()
+        self.poll()
+
+    def _large_step(self) -> None:
+        self._watchers.large_step()
         self._flush()
         self.poll()
 

@@ -178,8 +178,14 @@ class LongReads:
     def _plan(self, running: _Running) -> None:
         if running.work is None:
             return
-        for _ in running.work:
-            self._planning.append(running)
+        try:
+            for _ in running.work:
+                self._planning.append(running)
+                return
+        except RequestError as refusal:
+            for sender in list(running.senders):
+                self._remove(sender)
+                sender.call.fail(refusal.code, refusal.text)
             return
         running.work = None
         plan = running.plan

@@ -16,7 +16,9 @@ from collections.abc import Generator, Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.server.core.kv.execute import holds_for, reads_values
 from balsad.server.core.kv.ranges import BY_KEY, DESCEND, fetched, order_of, pass_filters, sort_keys_of
+from balsad.server.core.kv.requests import Compare
 from balsad.server.core.kv.responses import (
     RANGE_TAG,
     inner_header,
@@ -96,6 +98,29 @@ class ResponsePlan:
     def plan_range(self, header: bytes) -> Iterator[None]:
         """Plan a RangeResponse."""
         self.summary = yield from self._add_range(*self._ranges[0], header)
+
+    def evaluate(self, compare: Compare, place: int) -> Generator[None, None, bool]:
+        """Whether a compare holds for the range at `place` in the requests."""
+        job = self._ranges[place][1]
+        while not job.step(self._at_once):
+            yield
+        count = 1 if reads_values(compare) else self._at_once
+        keys, metas = job.keys, job.metas
+        job.keys, job.metas = [], []
+        for at in range(0, len(keys), count):
+            kvs = [self.view.load(keys[at], metas[at])] if reads_values(compare) else []
+            if not holds_for(compare, kvs, metas[at : at + count]):
+                return False
+            self._slice_bytes += sum(map(len, kvs))
+            if self._ends_slice(count):
+                yield
+        return bool(keys) or holds_for(compare, [], [])
+
+    def keep_ranges(self, start: int, stop: int) -> None:
+        """Leave all other requests out of the response."""
+        for _, job in self._ranges[:start] + self._ranges[stop:]:
+            job.close()
+        self._ranges = self._ranges[start:stop]
 
     def plan_txn(self, head: bytes) -> Iterator[None]:
         """Plan a TxnResponse that begins with `head`."""

@@ -1,0 +1,56 @@
+"""The history of one key: its older changes, oldest first, packed into a bytearray.
+
+    | mod | sub | create | version | mod | sub | create | version | ...      8 bytes each
+
+A list of tuples would take four times the memory, and etcd's default is never to compact.
+"""
+
+from __future__ import annotations
+
+from struct import Struct
+from typing import Final
+
+from balsad.server.mvcc.revision import KeyMeta
+
+_CHANGE: Final = Struct("4Q")
+CHANGE_BYTES: Final = 32
+pack_change: Final = _CHANGE.pack
+_unpack_change: Final = _CHANGE.unpack_from
+_unpack_mod: Final = Struct("Q").unpack_from
+
+
+def change_count(history: bytearray) -> int:
+    return len(history) // CHANGE_BYTES
+
+
+def change_at(history: bytearray, place: int) -> KeyMeta:
+    return _unpack_change(history, place * CHANGE_BYTES)
+
+
+def changes_between(history: bytearray, start: int, stop: int) -> list[KeyMeta]:
+    return list(_CHANGE.iter_unpack(history[start * CHANGE_BYTES : stop * CHANGE_BYTES]))
+
+
+def count_up_to(history: bytearray, revision: int) -> int:
+    """The number of changes at or before a main revision."""
+    low, high = 0, len(history) // CHANGE_BYTES
+    middle = high - 1  # Most reads are for the newest change.
+    while low < high:
+        mod: int = _unpack_mod(history, middle * CHANGE_BYTES)[0]
+        if mod <= revision:
+            low = middle + 1
+        else:
+            high = middle
+        middle = (low + high) >> 1
+    return low
+
+
+def has_tombstone(history: bytearray) -> bool:
+    return not all(memoryview(history).cast("Q")[3::4])
+
+
+def take_oldest(history: bytearray, count: int) -> bytearray:
+    """Remove the first `count` changes; returns them."""
+    taken = history[: count * CHANGE_BYTES]
+    del history[: count * CHANGE_BYTES]
+    return taken

@@ -1,0 +1,133 @@
+"""The events of a large revision are sent in slices, and are the same as if they were sent at once."""
+
+import pytest
+
+from balsad.base.wire import bytes_field
+from balsad.server.mvcc import NoLeases, Store
+from balsad.server.proto import rpc_pb2
+from tests.kit.checkers.mvcc_model import put
+from tests.kit.fakes.memory_backend import MemoryBackend
+
+KEYS = 400
+DELETED_AT = KEYS + 2
+RANGES = [(b"k", b"l"), (b"\0", b"\0"), (b"k100", b"k300"), (b"k007", b""), (b"k399", b"\0"), (b"x", b"y")]
+
+
+class Reader:
+    """One watcher, whose `responses` are lists of decoded events."""
+
+    def __init__(self, store, key=b"k", end=b"l", start=0, wants_previous=True, **filters):
+        self.store, self.wants_previous = store, wants_previous
+        self.responses, self.bodies, self.is_full = [], [], False
+        self.stream = store.watchers.open(self.take, lambda: 0 if self.is_full else 1 << 20, takes_encoded=True)
+        self.stream.watch(key, end, start, wants_previous=wants_previous, **filters)
+
+    def take(self, _watch_id, batch):
+        if not self.is_full:
+            events = [
+                event.encoded_with_prev(self.store) if self.wants_previous else event.encoded for event in batch.events
+            ]
+            self.bodies.append(batch.encoded or b"".join(bytes_field(11, event) for event in events))
+            self.responses.append(list(rpc_pb2.WatchResponse.FromString(self.bodies[-1]).events))
+        return not self.is_full
+
+    @property
+    def sizes(self):
+        return [len(events) for events in self.responses]
+
+
+def filled(events_at_once=50, value=b"v"):
+    store = Store(MemoryBackend(), leases=NoLeases())
+    store.restore()
+    store.watchers.events_at_once = events_at_once
+    for number in range(KEYS):
+        put(store, b"k%03d" % number, value)
+    return store
+
+
+def delete_all(store):
+    write = store.write()
+    write.delete_range(b"k", b"l")
+    write.end()
+
+
+def settle(store):
+    store.watchers.retry_victims()
+    while store.watchers.sync_step():
+        pass
+
+
+@pytest.mark.parametrize("start", [0, DELETED_AT - 5, DELETED_AT])
+def test_slices_give_the_same_events(start):
+    def events(events_at_once):
+        store = filled(events_at_once)
+        options = [{}, {"wants_previous": False}, {"no_put": True}, {"no_delete": True}]
+        readers = [Reader(store, key, end, start, **fields) for key, end in RANGES for fields in options]
+        write = store.write()
+        write.put(b"k399", b"changed")
+        write.delete_range(b"k200", b"k399")
+        write.delete_range(b"k", b"k200")
+        write.put(b"k007", b"created again")
+        write.end()
+        put(store, b"k150", b"later")
+        settle(store)
+        assert store.watchers.slow_count == 0
+        for reader in readers:
+            assert sum(any(event.kv.mod_revision == DELETED_AT for event in got) for got in reader.responses) <= 1
+        return [b"".join(reader.bodies) for reader in readers]
+
+    assert events(50) == events(1) == events(1 << 30)
+
+
+def test_only_the_watchers_of_its_keys_wait_and_they_share_one_message():
+    store = filled()
+    first, second, other = Reader(store), Reader(store), Reader(store, b"x", b"y")
+    delete_all(store)
+    put(store, b"x", b"v")
+    assert (first.sizes, other.sizes) == ([], [1])
+    assert not first.stream.progress_if_synced()
+    settle(store)
+    assert first.sizes == [KEYS] and first.bodies[0] is second.bodies[0]
+
+
+def test_large_previous_values_make_a_revision_large():
+    store = filled(2 * KEYS, bytes(20_000))
+    reader = Reader(store)
+    delete_all(store)
+    store.watchers.large_step()
+    assert reader.sizes == []
+    settle(store)
+    assert reader.sizes == [KEYS]
+
+
+def test_a_compaction_waits_for_the_events_and_their_previous_values():
+    store = filled()
+    reader = Reader(store)
+    delete_all(store)
+    put(store, b"x", b"v")
+    job = store.compact(store.current_revision)
+    while not job.step():
+        pass
+    settle(store)
+    assert reader.sizes == [KEYS] and {event.prev_kv.value for event in reader.responses[0]} == {b"v"}
+
+
+@pytest.mark.parametrize("steps", [0, 2])
+@pytest.mark.parametrize("disturbance", ["full", "closed", "snapshot"])
+def test_a_disturbance_loses_and_repeats_no_event(disturbance, steps):
+    store = filled()
+    disturbed, other = Reader(store), Reader(store)
+    delete_all(store)
+    for _ in range(steps):
+        store.watchers.large_step()
+    if disturbance == "full":
+        disturbed.is_full = True
+    elif disturbance == "closed":
+        disturbed.stream.close()
+    else:
+        store.replace_backend(store.backend)
+    settle(store)
+    assert (other.sizes, store.watchers.held_bytes) == ([KEYS], 0)
+    disturbed.is_full = False
+    settle(store)
+    assert (disturbed.sizes, store.watchers.slow_count) == ([] if disturbance == "closed" else [KEYS], 0)
