@@ -359,6 +359,7 @@ def lost_majority(operator):
 
 
 def no_data(operator):
+    """Must precede any repair, because the data that a repair moves aside would be found."""
     cluster, snapshot = operator.cluster, str(operator.cluster.directory / "snapshot.db")
     cluster.etcdctl(cluster.members[-1], "snapshot", "save", snapshot)
     for host in cluster.members:

@@ -17,7 +17,7 @@ def test_doctor_names_the_members_while_they_run_and_while_all_are_stopped(name,
 
 @pytest.mark.parametrize(
     "disasters",
-    ["healthy+power_cut+lost_host", "full_database+lost_majority+no_data+new_addresses", "forced_new_cluster"],
+    ["healthy+power_cut+lost_host", "no_data+full_database+lost_majority+new_addresses", "forced_new_cluster"],
 )
 def test_recover_alone_repairs_the_common_disasters(disasters, tmp_path):
     run_in_sandbox(SCENARIOS, "guide", disasters, tmp_path)
