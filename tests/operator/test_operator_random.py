@@ -49,6 +49,12 @@ OUTAGE_SEEDS = {
     "new-address-beside-a-neighbour-of-the-same-name": 266,
     "new-address-of-the-only-member-without-records": 255,
 }
+BOTCHED_SEEDS = {
+    "restore-on-some-hosts": 2,
+    "clone-without-a-quorum": 9,
+    "clone-beside-a-stopped-member": 10,
+    "newer-data-moved-aside": 14,
+}
 
 
 def cases(seeds, in_ci):
@@ -65,6 +71,17 @@ def test_a_seed_on_thread_hosts(seed, tmp_path):
 @pytest.mark.parametrize("seed", cases(OUTAGE_SEEDS, in_ci=(3, 6, 7, 12)))
 def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
+
+
+@pytest.mark.parametrize("seed", cases(BOTCHED_SEEDS, in_ci=(9, 14)))
+def test_recover_keeps_the_most_writes_after_a_fix_by_hand(seed, tmp_path):
+    sandbox.run(f"threads,{seed}-{seed},botched", tmp_path, 900, body=PROGRAM)
+
+
+@pytest.mark.soak(release=False)
+@pytest.mark.parametrize("first", range(1, 151, 25))
+def test_many_fixes_by_hand(first, tmp_path):
+    sandbox.run(f"threads,{first}-{first + 24},botched", tmp_path, 7000, body=PROGRAM)
 
 
 @pytest.mark.soak(release=False)

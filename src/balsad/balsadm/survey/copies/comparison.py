@@ -41,7 +41,7 @@ from balsad.balsadm.survey.copies.relations import (
     relate,
     unapplied_writes,
 )
-from balsad.balsadm.survey.data.histories import Verdict, has_same_history
+from balsad.balsadm.survey.data.histories import Verdict, compare_logs, has_same_history
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions
 from balsad.balsadm.survey.data.sampled_writes import look_up_in_member, look_up_on_host
 from balsad.balsadm.survey.evidence import DataState
@@ -137,9 +137,10 @@ class _CopySearch:
     def _read_files(self, files: Mapping[str, tuple[CopyKind, MemberHost, StoredFile]]) -> None:
         for kind, host, file in files.values():
             with self.skipping(name := reading.name_of_path(host, file.path)):
-                if (read := reading.of_file(kind, host, file, self.peers)) is None:
+                read = reading.of_file(kind, host, file, self.peers)
+                if read is None and kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
                     self.skip(name, self.sources.output.text("copy.foreign"))
-                elif read.position.has_writes:
+                elif read is not None and read.position.has_writes:
                     self.found.append(read)
 
     def _read_leads(self) -> list[MemberHost]:
@@ -251,6 +252,8 @@ class _Comparison:
             member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
         )
         samples = self._look_up(read, current.revision)
+        if Verdict.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
+            samples = {Verdict.SAME}  # its db file is corrupt, which the members' hashes show
         is_forgotten &= Verdict.SAME not in samples
         evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
         relation = relate(read.copy, evidence, current)
@@ -260,6 +263,10 @@ class _Comparison:
                 read.copy, replace(evidence, has_other_entries=lacks_entries(log, position, indexes)), current
             )
         return relation
+
+    def _shares_log(self, position: DataPosition) -> bool:
+        log = self._current_log
+        return log is not None and not position.is_log_truncated and compare_logs(log, position) is Verdict.SAME
 
     def _look_up(self, read: ReadCopy, revision: int) -> set[Verdict]:
         sample = {row: write for row, write in read.sample.items() if write.mod_revision <= revision}
