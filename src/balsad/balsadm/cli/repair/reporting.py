@@ -10,7 +10,7 @@ from datetime import timedelta
 from balsad.balsadm.backup.guard_records import Role, read_guards
 from balsad.balsadm.backup.schedule.installed import installed_jobs, job_findings
 from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.invocation.context import Context
@@ -22,7 +22,7 @@ def say_evidence(output: Output, findings: Iterable[Finding]) -> None:
     groups: dict[str, tuple[str, list[str]]] = {}
     for finding in findings:
         facts = {name: value for name, value in finding.facts.items() if name != "situation"}
-        sentence = shape = output.text.finding(finding.id, finding.about, facts)
+        sentence = shape = without_advice(output.text.finding(finding.id, finding.about, facts))
         evidence = facts.get("evidence")
         host = str(evidence.get("host", "")) if isinstance(evidence, Mapping) else ""
         for name in filter(None, (host, finding.about)):
