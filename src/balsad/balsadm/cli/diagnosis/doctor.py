@@ -55,7 +55,7 @@ def run(context: Context) -> None:
     say_redundancy(context, report)
     if report.failure is not None:
         report_failure(output, report, report.findings)
-    elif report.findings:
+    elif any(finding.id != "flags-ignored" for finding in report.findings):  # packaged units have such defaults
         output.code = FAILED
     elif not_checked:
         passed = len(ids or CHECKS) - len(not_checked)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import socket
 import time
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
@@ -35,7 +36,7 @@ def say_evidence(output: Output, findings: Iterable[Finding]) -> None:
 
 
 def say_backups(context: Context, began: float) -> None:
-    """A guard counts only if it has reported since the repair began, because its host may be the one that was lost."""
+    """Another host's guard counts only if it has reported since the repair began: that host may be the lost one."""
     output, cluster = context.output, context.session.connection.cluster
     if output.format == "json":
         return
@@ -54,7 +55,8 @@ def say_backups(context: Context, began: float) -> None:
         output.say("recover.backups-unread", reason=output.text.reason(problem.id, problem.facts), command=status)
         return
     guard = max(guards, key=lambda record: record.time, default=None)
-    if guard and guard.time > began and not guard.error and guard.cluster_id == cluster_id:
+    is_here = guard is not None and guard.host == socket.gethostname() and guard.is_running(time.time())
+    if guard and (is_here or guard.time > began) and not guard.error and guard.cluster_id == cluster_id:
         output.say("recover.backups-work", host=guard.host)
     elif jobs and not any(job_findings(cluster)):
         output.say("recover.backups-installed", unit=jobs[0].unit, command=status)
