@@ -74,19 +74,32 @@ def pytest_collection(session: pytest.Session) -> None:
             _ = pytest.Module.from_parent(session, path=path).obj
 
 
+def is_scenario(item: pytest.Item) -> bool:
+    """These take minutes and share no fixture, so they are dealt to the workers in turn."""
+    return (
+        item.nodeid.startswith("tests/operator/")
+        and bool(item.get_closest_marker("long"))
+        and not tiers.skip_reason(item)
+    )
+
+
 def spread_slow_tests(items: list[pytest.Item], workers: int) -> list[pytest.Item]:
     """xdist gives each worker an equal, contiguous share of the list. Begin each share with some slow tests.
 
     They mostly wait, so two workers begin with the other tests, which keep the cores busy meanwhile.
     """
+    scenarios = [item for item in items if is_scenario(item)]
+    items = [item for item in items if not is_scenario(item)]
     slow = [item for item in items if item.nodeid.startswith(STARTED_FIRST)]
     others = [item for item in items if not item.nodeid.startswith(STARTED_FIRST)]
     ordered: list[pytest.Item] = []
     for remaining in range(workers, 0, -1):
-        share = (len(slow) + len(others)) // remaining
-        slow_count = min(share, max(len(slow) // max(remaining - 2, 1), share - len(others)))
-        ordered += slow[:slow_count] + others[: share - slow_count]
-        del slow[:slow_count], others[: share - slow_count]
+        takers = max(remaining - 2, 1)
+        first = scenarios[::takers]
+        share = max((len(scenarios) + len(slow) + len(others)) // remaining - len(first), 0)
+        slow_count = min(share, max(len(slow) // takers, share - len(others)))
+        ordered += first + slow[:slow_count] + others[: share - slow_count]
+        del scenarios[::takers], slow[:slow_count], others[: share - slow_count]
     return ordered
 
 
