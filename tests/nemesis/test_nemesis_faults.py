@@ -34,7 +34,7 @@ LONG = (
 ONLY_SOAK = ("next_leader_killed,restless",)
 
 
-@pytest.mark.parametrize("faults", [*TOGETHER, *long(*LONG), *soak(*ONLY_SOAK)])
+@pytest.mark.parametrize("faults", [TOGETHER[0], *long(*TOGETHER[1:], *LONG), *soak(*ONLY_SOAK)])
 def test_faults(faults: str, tmp_path: Path) -> None:
     run(faults, tmp_path, 150.0)
 

@@ -95,6 +95,7 @@ def test_a_rollback_restores_each_key_or_reports_it(
     member.call(scenario)
 
 
+@pytest.mark.long
 @settings(max_examples=examples(15), deadline=None)
 @given(past=st.lists(writes, min_size=1, max_size=20), compacted=st.integers(0, 19))
 def test_a_file_and_the_live_cluster_give_the_same_history(

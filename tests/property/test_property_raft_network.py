@@ -49,6 +49,7 @@ def test_all_nodes_converge_after_the_faults_end(seed: int, size: int, options: 
     assert world.committed[leader.applied][1] == b"last"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("options", OPTIONS)
 def test_the_simulation_actually_injects_faults(options: dict[str, Any]) -> None:
     """The invariants above would hold trivially if nothing happened."""

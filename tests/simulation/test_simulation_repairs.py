@@ -17,6 +17,7 @@ def lost_majority(seed: int) -> World:
     return World(seed, replace(plan, change_every_s=0.0, is_rebuilt=True)).run()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 9))
 def test_all_invariants_hold_after_a_rebuild(seed: int) -> None:
     world = lost_majority(seed)
@@ -30,6 +31,7 @@ def test_truncating_the_log_at_the_known_commit_violates_the_invariants(monkeypa
     assert any("linearizable" in violation for violation in lost_majority(13).violations)
 
 
+@pytest.mark.long
 def test_members_join_with_a_finished_data_dir() -> None:
     seeded = 0
     for seed in (1, 4, 36):

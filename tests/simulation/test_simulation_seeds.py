@@ -116,6 +116,7 @@ def test_seeds_differ() -> None:
     assert World(1, plan).run().trace != World(2, plan).run().trace
 
 
+@pytest.mark.long
 def test_a_violation_says_how_to_replay_it(capsys: pytest.CaptureFixture[str]) -> None:
     """The command line replays the same seed, and its exit code says whether the invariants held."""
     from balsad.sim.__main__ import main

@@ -101,6 +101,7 @@ def test_required_compilation_reports_its_failure(tmp_path: Path, failing_compil
     assert "balsad: cannot be compiled: " in stderr
 
 
+@pytest.mark.long
 def test_a_checkout_that_cannot_be_written_is_packed(tmp_path: Path) -> None:
     """Built as pip does, with one module in place of the package; leftovers of an earlier build do no harm."""
     checkout, output = tmp_path / "checkout", tmp_path / "made"

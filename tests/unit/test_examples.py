@@ -37,6 +37,7 @@ def examples(*modules: str, hash_seed: int, soak: str = "") -> str:
     ).stdout
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_examples_depend_on_nothing_that_ran_before() -> None:
     first = examples(hash_seed=1)
@@ -46,6 +47,7 @@ def test_examples_depend_on_nothing_that_ran_before() -> None:
     assert first == second
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_soak_draws_new_examples() -> None:
     assert examples(hash_seed=1, soak="1") != examples(hash_seed=1, soak="1")

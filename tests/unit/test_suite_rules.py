@@ -183,6 +183,7 @@ def test_the_skip_summary_stays_short():
     assert max(map(len, lines)) <= 120
 
 
+@pytest.mark.long
 @pytest.mark.skipif(is_compiled(), reason="compiled modules are accepted")
 def test_a_run_for_the_compiled_build_refuses_pure_python():
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--compiled", "tests/smoke"]

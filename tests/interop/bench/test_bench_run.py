@@ -23,6 +23,7 @@ def test_bench_list_names_what_would_be_measured(capsys: pytest.CaptureFixture[s
     assert capsys.readouterr().out == "single: put, 1 client\n"
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize(
     "flags", [["--only=single: put, 1 client", "--at-once"], ["--only=large: snapshot save by etcdctl"]]

@@ -73,6 +73,7 @@ def test_a_token_can_replace_user_credentials(tool: Tool) -> None:
     assert tool.run(f"etcdctl get a --auth-jwt-token={token}").out == "a\n1\n"
 
 
+@pytest.mark.long
 def test_a_mirror_requests_only_its_prefix(tool: Tool, tmp_path: Path) -> None:
     """It also starts at the given revision."""
     tool.run("etcdctl put p/a 1; etcdctl put p/b 2; etcdctl put p/c 3")

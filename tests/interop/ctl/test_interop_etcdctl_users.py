@@ -38,6 +38,7 @@ def said(tool: tuple[str, ...], member: Member, *words: str) -> tuple[int, str, 
     return done.returncode, out, err
 
 
+@pytest.mark.long
 def test_authentication_output_matches_the_real_etcdctl(tmp_path: Path) -> None:
     with start(balsad(), tmp_path / "data") as member:
         without: list[tuple[str, ...]] = [

@@ -349,6 +349,7 @@ def test_v2_users_and_roles_on_either_server(name: str, tmp_path: Path) -> None:
             compare(ours, theirs, line)
 
 
+@pytest.mark.long
 def test_v2_watches_print_events_and_exit_cleanly_when_interrupted(tools: tuple[Tool, Tool], tmp_path: Path) -> None:
     ours, theirs = tools
     lines = (

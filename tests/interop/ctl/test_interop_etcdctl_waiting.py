@@ -85,6 +85,7 @@ class Waiting:
         return Printed(status, self.tool.mask(self.path.read_bytes()), errors)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("options", "lines"),
     [
@@ -136,6 +137,7 @@ def test_watch_ends_when_its_command_fails(used_pair: list[Tool], command: str) 
     assert outputs[0].status == 1
 
 
+@pytest.mark.long
 def test_watch_of_a_compacted_revision(pair: list[Tool]) -> None:
     for options in ("", "-w json"):
         outputs = []
@@ -213,6 +215,7 @@ def test_progress_is_reported_to_a_watch_from_the_next_revision(name: str, tmp_p
         assert watch.end().out.startswith("progress notify: 2\nprogress notify: 2\n")
 
 
+@pytest.mark.long
 def test_a_lock_waits_for_the_holder_and_is_held_until_a_signal(pair: list[Tool]) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         outputs = []
@@ -231,6 +234,7 @@ def test_a_lock_waits_for_the_holder_and_is_held_until_a_signal(pair: list[Tool]
         assert outputs[0][2].out == "mine\n"
 
 
+@pytest.mark.long
 def test_a_lock_cancelled_while_waiting(pair: list[Tool]) -> None:
     outputs = []
     for tool in pair:
@@ -276,6 +280,7 @@ def test_keep_alive_continues_until_the_lease_is_gone(pair: list[Tool]) -> None:
     assert "expired or revoked." in outputs[0][2]
 
 
+@pytest.mark.long
 def test_a_mirror_copies_and_follows(pair: list[Tool]) -> None:
     """Each mirrors its server to the other's, under a prefix of its own."""
     for tool, other in (pair, pair[::-1]):

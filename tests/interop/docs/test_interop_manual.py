@@ -64,6 +64,7 @@ def test_translations_show_the_same_commands():
         assert commands(chinese) == commands(str(chinese).replace(".zh.md", ".md")), chinese.name
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_the_site_builds_without_broken_links(tmp_path):
     command = [BIN / "mkdocs", "build", "--strict", "--site-dir", tmp_path]

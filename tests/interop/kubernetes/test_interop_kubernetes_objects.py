@@ -22,7 +22,7 @@ OBJECTS = Path(__file__).with_name("kubernetes_objects.yaml")
 INTERNAL = ("RangeAllocation",)
 """What the API server keeps for itself."""
 
-pytestmark = [pytest.mark.real, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.real, pytest.mark.timeout(900), pytest.mark.long]
 
 
 class Cluster:

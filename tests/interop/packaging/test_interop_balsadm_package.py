@@ -38,6 +38,7 @@ def pip(python: str | Path, *args: object, **environ: str) -> str:
     return done.stdout
 
 
+@pytest.mark.long
 def test_package_requires_no_distribution_that_has_etcds_commands(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         metadata = message_from_string(archive.read(f"balsadm-{__version__}.dist-info/METADATA").decode())

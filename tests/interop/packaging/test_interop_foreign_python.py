@@ -8,6 +8,7 @@ import pytest
 from tests.kit.processes.servers import balsad, clean_environment, start
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_a_backup_is_verified_with_a_foreign_python_home(tmp_path):
     command = [sys.executable, "-E", "-c", "from balsad.balsadm.cli import main; main()"]  # as pipx starts it

@@ -10,6 +10,7 @@ from bench.clients import ServerUrls, measure
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("client", ["balsad", "balsad+uvloop", "balsad.sync"])
 def test_a_clients_calls_are_made_and_counted(client: str) -> None:
     with Member() as member:

@@ -92,6 +92,7 @@ def folder(tmp_path: Path) -> Path:
     return tmp_path
 
 
+@pytest.mark.long
 def test_mypy_strict(folder: Path) -> None:
     # With the project's own settings, which are strict, what `make lint` remembers of the source spares reading it.
     command = [sys.executable, "-m", "mypy", "--no-error-summary", "--warn-unused-ignores", "--no-pretty"]
@@ -100,6 +101,7 @@ def test_mypy_strict(folder: Path) -> None:
     assert (done.stdout, done.stderr) == ("", "")
 
 
+@pytest.mark.long
 def test_pyright_strict(folder: Path) -> None:
     program = shutil.which("pyright")
     if program is None:

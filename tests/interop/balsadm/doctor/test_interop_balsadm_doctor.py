@@ -46,6 +46,7 @@ def wait_found(root: Path, id: str) -> dict[str, str]:
     return wait_until(lambda: found(root, id).get(id), f"doctor reports {id}", interval_s=0.2)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_only_the_injected_faults_are_reported(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     root = machine(tmp_path)
@@ -85,6 +86,7 @@ def change_data(cluster: Hosts) -> None:
     )
 
 
+@pytest.mark.long
 def test_an_endpoint_of_another_cluster_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     root = machine(tmp_path)
     for name in ("a", "b"):
@@ -110,6 +112,7 @@ def openssl(folder: Path, command: str) -> None:
     subprocess.run(["sh", "-ec", command], cwd=folder, check=True, capture_output=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("program", ["balsad", *soak("3.7")])
 def test_certificate_problems_are_found_and_their_remedies_fix_them(
     program: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -158,6 +161,7 @@ def test_certificate_problems_are_found_and_their_remedies_fix_them(
     ask("mended")
 
 
+@pytest.mark.long
 def test_the_local_machine_and_a_learner_are_checked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The local member is found by its process; a directory stands in for the machine."""
     root = machine(tmp_path)
@@ -262,6 +266,7 @@ def odd_clocks(root: Path) -> list[str]:
     return [finding["about"] for finding in report["findings"]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_leader_without_a_quorum_does_not_count_as_leader(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -14,6 +14,7 @@ from tests.kit.waiting import wait_until
 from tests.unit.balsadm.hosts.test_hosts_scripts import OLD_TOOLS, require
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("key_type", ["rsa", "ecdsa"])
 def test_etcd_accepts_the_keys_and_connections_of_openssl_1_0_2(key_type, tmp_path, monkeypatch):
     (tmp_path / "openssl").symlink_to(require(f"{OLD_TOOLS}/openssl"))

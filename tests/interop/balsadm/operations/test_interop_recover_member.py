@@ -49,6 +49,7 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
 def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -78,6 +79,7 @@ def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_recovery_succeeds_without_a_write_after_a_compaction(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -97,6 +99,7 @@ def test_recovery_succeeds_without_a_write_after_a_compaction(
         assert done.code == 0, done.error + cluster.logs()
 
 
+@pytest.mark.long
 def test_the_alarm_of_a_corrupt_member_is_cleared(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Until then the cluster refuses every write."""
     with operated(tmp_path, "mixed", monkeypatch, "--experimental-corrupt-check-time=1s") as cluster:

@@ -54,6 +54,7 @@ def test_an_old_host_that_is_back_is_not_taken_for_the_member(tmp_path: Path, mo
             old.kill()
 
 
+@pytest.mark.long
 def test_a_backup_is_restored_to_new_addresses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
         old = cluster[0]

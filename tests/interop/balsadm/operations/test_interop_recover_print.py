@@ -53,6 +53,7 @@ def test_printed_repair_scripts_work_when_run_manually(tmp_path: Path, monkeypat
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
 @pytest.mark.slow
 def test_printed_data_has_the_peer_url_that_changed_after_the_backup(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))

@@ -30,6 +30,7 @@ def wait_until_members_are_stored(cluster: Hosts) -> None:
     wait_until(are_stored, "each db file lists all members")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -169,6 +170,7 @@ def test_a_restore_ends_the_discarded_timeline_and_never_reuses_revisions(
         assert balsadm("get", "key").out == "good\n"
 
 
+@pytest.mark.long
 def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -227,6 +229,7 @@ def test_the_operator_must_choose_among_members_with_different_keys(
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
 def test_a_read_only_cluster_file_does_not_hide_a_completed_restore(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -34,6 +34,7 @@ def test_a_cluster_works_through_its_endpoints_alone(tmp_path: Path, monkeypatch
     closed_port.release()
 
 
+@pytest.mark.long
 def test_a_member_that_its_peers_reach_is_not_considered_dead(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     closed_port = HeldPort()
     with operated(tmp_path, "mixed", monkeypatch) as cluster:

@@ -42,6 +42,7 @@ def test_a_full_cluster_accepts_writes_again(kind: str, tmp_path: Path, monkeypa
         assert len(cluster.hashes()) == 1
 
 
+@pytest.mark.long
 def test_members_are_defragmented_and_keep_their_history(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
         for _ in range(30):

@@ -13,9 +13,9 @@ from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.pages import Pages, balsadm_ui
 from tests.kit.clients.browser import CHROMIUM, Browser
-from tests.kit.processes.variants import long
 
 pytestmark = [
+    pytest.mark.long,
     pytest.mark.slow,
     pytest.mark.skipif(not CHROMIUM, reason="no Chromium: apt-get install chromium"),
 ]
@@ -82,7 +82,6 @@ def plain_look(browser: Browser) -> None:
 
 
 @pytest.mark.parametrize("script", [True, False])
-@pytest.mark.long
 def test_ui_every_page_works_with_and_without_script(browser: Browser, pages: Pages, script: bool) -> None:
     browser.set(script=script)
     for path in PAGES:
@@ -99,7 +98,7 @@ def test_ui_every_page_works_with_and_without_script(browser: Browser, pages: Pa
     assert browser.text("tbody a") == "address"
 
 
-@pytest.mark.parametrize("script", [True, *long(False)])
+@pytest.mark.parametrize("script", [True, False])
 def test_ui_no_key_and_no_value_becomes_markup(browser: Browser, pages: Pages, script: bool) -> None:
     browser.set(script=script)
     for path in ("keys?prefix=/odd/", "changes?prefix=/odd/&from=1"):
@@ -145,7 +144,6 @@ FAINT = """(() => {
 
 
 @pytest.mark.parametrize("dark", [False, True])
-@pytest.mark.long
 def test_ui_text_has_contrast_in_light_and_dark_and_fits_a_phone(browser: Browser, pages: Pages, dark: bool) -> None:
     browser.set(dark=dark, width=360)
     for path in (*PAGES, "rollback?prefix=/app/&to=2"):
@@ -263,7 +261,6 @@ def test_ui_of_one_cluster_is_read_only_by_default(member: Member, tmp_path: Pat
             assert pages.ask("/rollback", "POST", "plan=x", **headers).status == 403
 
 
-@pytest.mark.long
 def test_ui_shows_backups_and_their_contents(member: Member, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))

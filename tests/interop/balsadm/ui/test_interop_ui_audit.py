@@ -75,6 +75,7 @@ def test_ui_audit_in_a_browser_without_script(member: tuple[Member, Pages, Path]
         assert not browser.complaints()
 
 
+@pytest.mark.long
 def test_ui_audit_finds_what_balsadm_audit_finds(member: tuple[Member, Pages, Path]) -> None:
     _, site, log = member
     found(site, "", "/odd/")

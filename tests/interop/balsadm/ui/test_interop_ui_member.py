@@ -92,6 +92,7 @@ def test_ui_of_a_member_refuses_unauthenticated_visitors_and_uses_the_browser_la
     assert 'lang="zh"' in site.ask("/", accept_language="fr, zh-CN;q=0.8, en;q=0.5").text
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not CHROMIUM, reason="no Chromium: apt-get install chromium")
 def test_ui_of_a_member_draws_its_last_hour(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("balsad.balsadm.ui.samples.INTERVAL_S", 0.5)

@@ -62,6 +62,7 @@ def test_ui_remote_access_needs_tls_and_users(certificate: list[str], tmp_path: 
         assert (foreign.code, "no such file" in foreign.error) == (2, True)
 
 
+@pytest.mark.long
 def test_ui_remote_access_applies_the_permissions_of_the_user(certificate: list[str], tmp_path: Path) -> None:
     with Member() as member:
         member.put("/open/key", "1")

@@ -216,6 +216,7 @@ def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Me
     assert not different, "\n".join(different)
 
 
+@pytest.mark.long
 def test_invalid_json_gets_the_same_error_as_from_etcd(pair: tuple[Member, Member]) -> None:
     different = []
     for body in BROKEN:
@@ -225,6 +226,7 @@ def test_invalid_json_gets_the_same_error_as_from_etcd(pair: tuple[Member, Membe
     assert not different, "\n".join(different)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(2))
 def test_mutated_requests_get_the_same_responses_as_from_etcd(pair: tuple[Member, Member], seed: int) -> None:
     rng = random.Random(seed)

@@ -61,6 +61,7 @@ def put(member_url: str, ours: bool) -> subprocess.Popen[str]:
     )
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 def test_requests_without_a_leader_fail_as_with_etcd(tmp_path: Path) -> None:

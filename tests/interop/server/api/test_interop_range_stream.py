@@ -79,6 +79,7 @@ def test_a_range_comes_in_chunks(served: tuple[Member, V3], limit: int, found: i
     assert len(responses) == 1 if found <= 10 else len(responses) >= 2
 
 
+@pytest.mark.long
 def test_the_chunks_add_up_to_the_range_response(served: tuple[Member, V3]) -> None:
     _, client = served
     rand = random.Random(7)
@@ -151,6 +152,7 @@ def test_large_values_with_concurrent_writes(served: tuple[Member, V3]) -> None:
     client.delete(b"large", range_end=b"largf")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["balsad", "3.7"])
 def test_a_compaction_past_its_revision_ends_a_stream(name: str, tmp_path: Path) -> None:
     program = balsad() if name == "balsad" else newest(name)
@@ -221,6 +223,7 @@ def test_memory_stays_flat_however_large_the_range(tmp_path: Path) -> None:
     assert peak_kb - before < 64 << 10
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["balsad", "3.7"])
 def test_range_stream_permissions(name: str, tmp_path: Path) -> None:
     who = balsad() if name == "balsad" else newest(name)

@@ -39,6 +39,7 @@ def streams(v3: V3, metadata: Any) -> list[Any]:
     return opened
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("program", [balsad, real], ids=["ours", "theirs"])
 def test_streams_that_require_a_leader_end_without_one(program: Callable[[], Program], tmp_path: Path) -> None:
     with cluster(tmp_path, dict.fromkeys(("m0", "m1", "m2"), program())) as members:

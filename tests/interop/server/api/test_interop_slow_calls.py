@@ -56,6 +56,7 @@ def test_lines_about_slow_calls_are_those_of_etcd(release: str, tmp_path: Path) 
     assert applied[1] == applied[0]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", ["balsad", "etcd"])
 def test_a_call_over_the_warning_duration_is_logged(who: str, tmp_path: Path) -> None:
     """A password's hash takes its time."""

@@ -26,7 +26,6 @@ from tests.interop.server.transport.test_interop_attacks import HELLO, dial, ope
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.fakes.wire import DATA, frame, message
 from tests.kit.processes.servers import Member, program, start, subjects
-from tests.kit.processes.variants import long
 
 pytestmark = [pytest.mark.real]
 
@@ -100,6 +99,7 @@ def flood(member: Member, client: V3, put: Callable[[Member, V3, int], None]) ->
     return peak_mb
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", subjects())
 @pytest.mark.parametrize("shape", ["connections", "streams", "watches"])
 def test_stalled_grpc_watchers_use_bounded_memory(tmp_path: Path, name: str, shape: str) -> None:
@@ -180,7 +180,8 @@ PAST_CROWD = {("balsad", "grpc"): 700, ("balsad", "gateway"): 200, ("real", "grp
 PAST_GRACE_MB = 450
 
 
-@pytest.mark.parametrize("kind", ["grpc", *long("gateway")])
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["grpc", "gateway"])
 @pytest.mark.parametrize("name", subjects())
 def test_stalled_unsynced_watchers_use_bounded_memory(tmp_path: Path, name: str, kind: str) -> None:
     """Many watchers request the whole history and never read: it is not copied for each, and none is rejected."""

@@ -87,6 +87,7 @@ def shown(spans: list[Span]) -> list[str]:
     return sorted(lines)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", ["3.5", "3.6", "3.7"])
 def test_spans_are_those_of_etcd(release: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OTEL_BSP_SCHEDULE_DELAY", "50")  # milliseconds until spans are sent

@@ -171,6 +171,7 @@ def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Me
     assert not different, "\n".join(different)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_random_histories_get_the_same_responses_as_from_etcd(pair: tuple[Member, Member], seed: int) -> None:
     ours, theirs = pair

@@ -12,7 +12,6 @@ from urllib.parse import urlencode
 import pytest
 
 from tests.kit.processes.servers import Member, balsad, fetch, real, start
-from tests.kit.processes.variants import long
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.real
@@ -227,7 +226,8 @@ def test_v2_users_and_roles_are_the_same(pair: tuple[Member, Member]) -> None:
     assert not different, "\n".join(different)
 
 
-@pytest.mark.parametrize("first", ["theirs", *long("ours")])
+@pytest.mark.long
+@pytest.mark.parametrize("first", ["theirs", "ours"])
 def test_v2_users_move_with_the_data_dir_between_balsad_and_etcd(first: str, tmp_path: Path) -> None:
     """Hashes, roles and the enabled state are written by one and read by the other, also after `kill -9`."""
     original, other = (balsad(), real()) if first == "ours" else (real(), balsad())

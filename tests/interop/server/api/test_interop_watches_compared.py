@@ -104,6 +104,7 @@ def steps(seed: int) -> Iterator[tuple[str, Any]]:
             yield "KV/DeleteRange", rpc.DeleteRangeRequest(key=key or b"d", range_end=end)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["3.5", "3.6", "3.7"])
 def test_seeded_watches_get_the_same_responses_as_from_etcd(line: str, tmp_path: Path) -> None:
     with (

@@ -24,6 +24,7 @@ def addresses(made: Cluster) -> list[str]:
     return [member.address for member in made.members.values()]
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize("leader", ["ours", "theirs"])
 def test_a_token_is_immediately_valid_on_every_member(leader: str, tmp_path: Path) -> None:

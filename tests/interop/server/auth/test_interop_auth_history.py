@@ -166,6 +166,7 @@ def log_in(sides: list[AuthCalls], tokens: list[dict[str, str]], name: str) -> N
             return
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize("seed", soak_except(0, SEEDS))
 def test_balsad_and_etcd_respond_alike_for_every_user(seed: int, tmp_path: Path) -> None:

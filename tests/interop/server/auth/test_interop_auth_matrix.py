@@ -9,7 +9,6 @@ import pytest
 from tests.kit.checkers.auth_matrix import askers, matrix, prepare
 from tests.kit.clients.auth_calls import ROOT
 from tests.kit.processes.servers import balsad, newest, subjects
-from tests.kit.processes.variants import long_except
 
 # nobody, wrong token, guest, reader, writer, certificate of reader, root
 MATRIX = {
@@ -86,7 +85,8 @@ LATER = {line: letters.replace("ntdddd", "NTDDDD") for line, letters in MATRIX.i
 EXPECTED = {"3.5": MATRIX, "3.6": MATRIX | LATER, "3.7": MATRIX | LATER | {"Auth/AuthStatus": ".T....."}}
 
 
-@pytest.mark.parametrize("line", long_except("3.7", EXPECTED))
+@pytest.mark.long
+@pytest.mark.parametrize("line", EXPECTED)
 @pytest.mark.parametrize("name", subjects())
 def test_permission_matrix(name: str, line: str, tmp_path: Path) -> None:
     flags = (f"--etcd-level={line}",) if name == "balsad" else ()

@@ -363,6 +363,7 @@ EVERY_KIND: list[tuple[str, Any, Any]] = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [1, 2], ids=["nospace", "corrupt"])
 def test_requests_served_under_an_alarm(tmp_path: Path, kind: int) -> None:
     """Every kind of request under either alarm, and again after it was disarmed; the alarm outlives a restart."""
@@ -397,6 +398,7 @@ def test_requests_served_under_an_alarm(tmp_path: Path, kind: int) -> None:
 # Space
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["balsad", "real"])
 def test_a_full_db_is_recovered_by_the_documented_procedure(tmp_path: Path, name: str) -> None:
     """A put raises the alarm; then backup, compact, defragment, disarm, and puts go again. Across restarts, too."""

@@ -53,6 +53,7 @@ def restore(members: Cluster, name: str, snapshot: Path) -> None:
     etcdutl(*("snapshot", "restore", str(snapshot)), *flags, f"--initial-advertise-peer-urls={url}")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["ooo", "oro"])
 def test_hosts_restored_from_different_backups_are_reported(tmp_path: Path, kinds: str) -> None:
     first, other = backup(tmp_path, "one", "a", "b"), backup(tmp_path, "other", "a", "c")
@@ -79,6 +80,7 @@ def test_a_member_that_restarts_under_load_is_not_reported(tmp_path: Path) -> No
             assert not any(FOREIGN in member.logs(100_000) for member in members.members.values())
 
 
+@pytest.mark.long
 def test_a_member_that_missed_a_restore_is_reported(tmp_path: Path) -> None:
     """It was forgotten with its old data, and the token is the same: it takes the others along."""
     with restored(tmp_path, "ooo", [backup(tmp_path, "one", "a")] * 3) as members:

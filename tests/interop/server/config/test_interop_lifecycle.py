@@ -70,6 +70,7 @@ class Writing(threading.Thread):
                 self.acknowledged.append(key)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("wait", ["inline", "helper"])
 def test_a_stop_under_load_loses_nothing_acknowledged(tmp_path: Path, wait: str) -> None:
     """SIGTERM amid puts of several clients, with a watcher that holds its stream; on a fast disk and on a slow one."""

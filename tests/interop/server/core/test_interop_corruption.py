@@ -48,6 +48,7 @@ def tampered(members: Cluster, name: str) -> str:
     return member_id
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "rro", "ooo"])
 def test_the_initial_corrupt_check_prevents_startup(tmp_path: Path, kinds: str) -> None:
     # etcd learns from a snapshot file whom to ask, and else asks nobody.
@@ -68,6 +69,7 @@ def test_the_initial_corrupt_check_prevents_startup(tmp_path: Path, kinds: str) 
         members.ctl("put", "another", "honest", at="m1")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "rro"])
 def test_the_leader_detects_corruption(tmp_path: Path, kinds: str) -> None:
     """Every member then rejects requests until the alarm is disarmed."""
@@ -90,6 +92,7 @@ def test_the_leader_detects_corruption(tmp_path: Path, kinds: str) -> None:
         members.ctl("put", "a", "b", at="m1")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("kinds", "alone"), [("ooo", True), ("oo", False)])
 def test_the_compact_hash_check_identifies_the_corrupt_member(tmp_path: Path, kinds: str, alone: bool) -> None:
     """With three members the corrupt one is named; with two it is unknown, so the alarm is cluster-wide."""

@@ -80,6 +80,7 @@ def wait_for_version(member: Member, version: str = "3.5.0") -> None:
     running.until("a cluster version", lambda: member.get("/version")["etcdcluster"] == version)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "orr"])
 def test_the_downgrade_state_reaches_all_members(tmp_path: Path, kinds: str) -> None:
     """A request to one member is also applied by members of the other implementation."""

@@ -52,6 +52,7 @@ def is_counted_from(start_s: float, output: str) -> bool:
     return left(output) >= TTL - 1 - (time.monotonic() - start_s)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["ooo", "orr"])
 def test_a_new_leader_keeps_the_remaining_ttl(tmp_path: Path, kinds: str) -> None:
     """A balsad leader checkpoints; the next leader, balsad or etcd, continues from there; a renewal resets it."""
@@ -88,6 +89,7 @@ def test_without_checkpoints_a_new_leader_resets_the_ttl(tmp_path: Path) -> None
         assert is_counted_from(elected_s, members.ctl("lease", "timetolive", lease, at="m2"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("persist", [True, False])
 def test_a_restart_keeps_the_remaining_ttl_if_checkpoints_are_persisted(tmp_path: Path, persist: bool) -> None:
     flags = (ON, f"{ON}-persist") if persist else (ON,)

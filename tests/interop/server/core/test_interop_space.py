@@ -46,6 +46,7 @@ def alarm(calls: AuthCalls, action: Any) -> Any:
     return calls.call("Maintenance/Alarm", rpc.AlarmRequest(action=action, memberID=member_id, alarm=kind)).alarms
 
 
+@pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.real
 @pytest.mark.parametrize("line", ["3.5", "3.7"])

@@ -114,6 +114,7 @@ def listed(member: Newcomer) -> dict[str, str]:
 # v3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", programs())
 def test_the_first_members_to_register_form_the_cluster(tmp_path: Path, who: str) -> None:
     """No member serves before all have registered; a late one gets an error; the registry matches etcd's."""
@@ -148,6 +149,7 @@ def test_the_first_members_to_register_form_the_cluster(tmp_path: Path, who: str
         assert "discovery token is ignored since cluster already initialized" in third.said()
 
 
+@pytest.mark.long
 def test_a_registry_with_users_and_certificates(tmp_path: Path) -> None:
     """All flags of the connection; then the same by a configuration file."""
     ca = Authority(tmp_path)
@@ -241,6 +243,7 @@ def test_a_registry_that_starts_late_is_waited_for(tmp_path: Path) -> None:
             new.wait(member)
 
 
+@pytest.mark.long
 def test_conflicting_discovery_flags(tmp_path: Path) -> None:
     with newcomers(tmp_path / "new") as new:
         cases = (
@@ -282,6 +285,7 @@ def make_token(registry: Member, token: str, size: str) -> str:
     return url
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("who", "kinds"), [("real", "oor"), ("balsad", "oor"), *soak(("real", "orr"))])
 def test_balsad_and_etcd_discover_each_other_through_a_url(tmp_path: Path, who: str, kinds: str) -> None:
     with (

@@ -78,6 +78,7 @@ def test_a_removed_member_exits_and_cannot_rejoin(tmp_path: Path, kinds: str) ->
         members.assert_equal()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["ooo", "rro"])
 def test_a_member_removed_while_down_exits_on_restart(tmp_path: Path, kinds: str) -> None:
     with cluster(tmp_path, programs(kinds)) as members:
@@ -92,6 +93,7 @@ def test_a_member_removed_while_down_exits_on_restart(tmp_path: Path, kinds: str
         assert "the member has been permanently removed from the cluster" in again.logs()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "rro"])
 def test_a_member_rejoins_under_another_name_and_address(tmp_path: Path, kinds: str) -> None:
     """Name and client URLs it publishes at its start; peer URLs are changed before."""
@@ -132,6 +134,7 @@ def test_a_member_rejoins_under_another_name_and_address(tmp_path: Path, kinds: 
             port.release()
 
 
+@pytest.mark.long
 def test_the_oldest_member_version_sets_the_cluster_version(tmp_path: Path) -> None:
     """3.4 is among them: the cluster is 3.4. Once it runs ours, or 3.5, the cluster is 3.5, and 3.4 is out."""
     with cluster(tmp_path, {"m1": real_34(), "m2": balsad(), "m3": real()}) as members:
@@ -154,6 +157,7 @@ def test_the_oldest_member_version_sets_the_cluster_version(tmp_path: Path) -> N
         assert version("m2") == "3.5.0"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "rro"])
 def test_a_leader_transfers_leadership_before_it_stops(tmp_path: Path, kinds: str) -> None:
     """Elections take ten seconds here, so an immediate response shows that none was needed."""
@@ -169,6 +173,7 @@ def test_a_leader_transfers_leadership_before_it_stops(tmp_path: Path, kinds: st
         assert members.ctl("get", "a", at="m3").splitlines() == ["a", "1"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", subjects())
 def test_invalid_member_add_gets_the_same_error_from_balsad_and_etcd(tmp_path: Path, who: str) -> None:
     with cluster(tmp_path, dict.fromkeys(("m1", "m2"), program(who))) as members:

@@ -127,6 +127,7 @@ def use(member: Member) -> None:
     fetch(f"{keys}/a", "DELETE")
 
 
+@pytest.mark.long
 def test_the_same_calls_are_counted_alike(tmp_path: Path) -> None:
     with (
         start(balsad(), tmp_path / "ours", *FLAGS) as ours,

@@ -60,6 +60,7 @@ def check(member: Member, count: int, *, has_v3: bool) -> None:
 
 
 # Any two of these four are there in each of their mixtures.
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("writer", "reader", "snapshots", "with_v3"),
     [

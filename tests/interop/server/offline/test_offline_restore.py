@@ -402,6 +402,7 @@ def test_a_failing_disk_leaves_nothing(tmp_path: Path, snapshot: Path) -> None:
 # What the real etcd makes of it
 
 
+@pytest.mark.long
 @pytest.mark.real
 def test_the_real_etcd_serves_what_we_restored(tmp_path: Path) -> None:
     """Its own snapshot, by us into one member and into three."""

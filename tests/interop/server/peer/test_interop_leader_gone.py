@@ -26,6 +26,7 @@ def leader_as_known_by(one: Cluster, name: str) -> int:
         return v3.status().leader
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leader", [balsad, real], ids=["of ours", "of etcd"])
 def test_a_killed_leader_is_replaced_before_the_election_timeout(leader: Callable[[], Program], tmp_path: Path) -> None:
     with cluster(tmp_path, {"m0": leader(), "m1": balsad(), "m2": balsad()}, *SLOW) as members:

@@ -182,6 +182,7 @@ def put(key: bytes, value: bytes) -> bytes:
     return request.SerializeToString()
 
 
+@pytest.mark.long
 def test_balsad_follows_an_etcd_leader_over_an_unreliable_connection(tmp_path: Path) -> None:
     """After all peer connections are aborted, the streams reconnect and no entry is lost."""
 

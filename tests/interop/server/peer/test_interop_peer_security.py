@@ -9,7 +9,6 @@ import pytest
 from tests.kit.certs.authority import Authority
 from tests.kit.clusters.clusters import Cluster, Seat
 from tests.kit.processes.servers import Program, balsad, real
-from tests.kit.processes.variants import long
 
 pytestmark = pytest.mark.real
 
@@ -51,6 +50,7 @@ class SecureCluster(Cluster):
         self.assert_equal()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kinds", ["oor", "orr"])
 def test_auto_generated_peer_certificates(tmp_path: Path, kinds: str) -> None:
     with SecureCluster(tmp_path / "members", kinds) as members:
@@ -71,9 +71,8 @@ def shown(authority: Authority, name: str, *hosts: str) -> tuple[str, ...]:
     )
 
 
-@pytest.mark.parametrize(
-    ("rule", "kinds"), [("cn", "oor"), *long(("cn", "rro"), ("hostname", "oor"), ("authority", "oor"))]
-)
+@pytest.mark.long
+@pytest.mark.parametrize(("rule", "kinds"), [("cn", "oor"), ("cn", "rro"), ("hostname", "oor"), ("authority", "oor")])
 def test_only_allowed_peers_can_participate(tmp_path: Path, kinds: str, rule: str) -> None:
     """Two members are a quorum; the third has the wrong certificate, and is let in once it has the right one."""
     ca, other = Authority(tmp_path), Authority(tmp_path, "other")

@@ -58,6 +58,7 @@ def versions(members: Cluster) -> set[str]:
     return {str(member.get("/version")["etcdcluster"]) for member in members.members.values()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", soak_except(LINES[-1], LINES))
 def test_balsad_and_etcd_join_lead_and_are_replaced_by_snapshots(tmp_path: Path, line: str) -> None:
     """A leader of each kind sends its db to a joining member of the other, under load, after a kill -9."""

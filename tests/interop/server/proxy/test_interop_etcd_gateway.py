@@ -92,6 +92,7 @@ def gateway(name: str, folder: Path, *endpoints: str) -> Iterator[tuple[str, Cal
             assert process.wait(120) == -signal.SIGTERM
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", programs())
 def test_clients_reach_members_through_a_gateway(name: str, tmp_path: Path) -> None:
     kind = "ours" if name == "balsad" else "real"

@@ -196,6 +196,7 @@ def test_namespace_and_range_cache(tmp_path: Path) -> None:
         assert ours == theirs
 
 
+@pytest.mark.long
 @pytest.mark.real
 @pytest.mark.parametrize(
     "flags",

@@ -155,6 +155,7 @@ def test_a_data_dir_moves_between_balsad_and_etcd(first: str, end: str, tmp_path
     status_of_file(data_dir / "member/snap/db", state.revision)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", ["balsad", "real"])
 def test_raft_snapshots_move_between_balsad_and_etcd(first: str, tmp_path: Path) -> None:
     """With a snapshot every ten entries each server starts from the other's .snap and cut-off log."""
@@ -198,6 +199,7 @@ def restored(tool: str, backup: Path, data_dir: Path, like: Member, *flags: str)
     )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("saved_by", "restored_by", "served_by"),
     [

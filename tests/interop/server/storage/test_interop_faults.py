@@ -143,6 +143,7 @@ def test_unsynced_writes_are_never_visible(tmp_path: Path, kind: str) -> None:
     assert not any(b"untold" in row for row in rows)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("op", "part"),
     [
@@ -339,6 +340,7 @@ def contents(data: Path) -> dict[str, bytes]:
     return {str(path.relative_to(data)): path.read_bytes() for path in data.rglob("*") if path.is_file()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("damage", "part", "says"),
     [
@@ -454,6 +456,7 @@ def fill(client: V3, count: int) -> None:
         client.txn(rpc.TxnRequest(success=operations))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("what", ["defragment", "compact"])
 def test_a_kill_during_a_db_rewrite_loses_nothing(tmp_path: Path, what: str) -> None:
     """Wherever the rewrite is interrupted, all keys survive, and balsad and etcd compute the same hash."""

@@ -30,6 +30,7 @@ def wait_for_storage(member: Member, version: str) -> None:
     wait_until(lambda: member.get("/version").get("storage") == version, interval_s=0.1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("facts", recorded(), ids=lambda facts: facts.name)
 def test_a_data_dir_moves_to_balsad_and_back(facts: Recorded, tmp_path: Path) -> None:
     """The original server and balsad are stopped the same way: both by a catchable signal, or both killed."""

@@ -200,6 +200,7 @@ GO_ON = {
 }
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", GO_ON)
 def test_clients_are_served_while_others_flood_the_member(member: Member, name: str) -> None:
     """Each kind of flood uses ten concurrent connections."""

@@ -53,11 +53,13 @@ def served(who: str, folder: Path, *more: str) -> dict[str, bool]:
     return taken
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", ["3.5", "3.6", "3.7", "balsad"])
 def test_client_certificates_are_accepted_or_rejected_as_expected(who: str, tmp_path: Path) -> None:
     assert served(who, tmp_path) == {name: make().as_client for name, make in KINDS.items()}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("who", ["3.7", "balsad"])
 def test_only_clients_with_allowed_hostnames_are_accepted(who: str, tmp_path: Path) -> None:
     taken = served(who, tmp_path, "--client-cert-allowed-hostname=one.local,three.local")

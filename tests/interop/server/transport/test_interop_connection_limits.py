@@ -35,6 +35,7 @@ def crowd(port: HeldPort, count: int) -> list[socket.socket]:
     return sockets
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["balsad", "real"])
 def test_excess_clients_do_not_exhaust_file_descriptors(tmp_path: Path, name: str) -> None:
     """Of 200 descriptors 150 are not for clients: segments and snapshots are written meanwhile."""

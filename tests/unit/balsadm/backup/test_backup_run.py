@@ -166,6 +166,7 @@ class BreaksOff(DirectoryTarget):
         return super().put_new(name, data)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("at", ["/contents", "/proof-", "/manifest"])
 @pytest.mark.parametrize("is_written", [False, True])
 def test_the_run_after_an_interrupted_one_produces_a_verified_backup(
@@ -361,6 +362,7 @@ def test_a_backup_is_read_with_age_and_zstd_alone(etcd: Member, target: Director
     assert (tmp_path / "theirs").read_bytes() == (tmp_path / "ours").read_bytes()
 
 
+@pytest.mark.long
 def test_a_partitioned_member_is_reported_as_behind(target: DirectoryTarget, tmp_path: Path) -> None:
     with Cluster(3) as cluster:
         alone = cluster[0]

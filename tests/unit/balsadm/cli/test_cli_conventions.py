@@ -175,6 +175,7 @@ def test_json_output_identifies_errors_by_id() -> None:
     assert answer.json["findings"][0]["facts"]["name"] == "prod"
 
 
+@pytest.mark.long
 def test_members_that_refuse_connections_are_not_waited_for() -> None:
     """Else this would take an hour."""
     port = HeldPort()

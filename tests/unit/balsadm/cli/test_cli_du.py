@@ -33,6 +33,7 @@ def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
         yield etcd
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("member")
 def test_the_cluster_and_its_backup_give_the_same_sizes_and_writes() -> None:
     assert balsadm("backup", "run").code == 0
@@ -44,6 +45,7 @@ def test_the_cluster_and_its_backup_give_the_same_sizes_and_writes() -> None:
         assert (result["keys"], result["recent_revisions"], result["complete"]) == (42, 53, True)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("member")
 def test_every_command_accepts_the_same_spellings_of_a_backup(tmp_path) -> None:
     name = balsadm("backup", "run", "--no-restore-test", "-w", "json").json["result"]["name"]
@@ -83,6 +85,7 @@ def test_a_negative_depth_is_a_usage_error() -> None:
     assert (result.code, result.json["findings"][0]["id"]) == (2, "du-negative")
 
 
+@pytest.mark.long
 def test_the_history_of_deleted_keys_is_not_blamed_on_a_current_prefix(member: Member) -> None:
     with Client([member.url]) as client:
         for number in range(30):

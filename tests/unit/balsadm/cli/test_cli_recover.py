@@ -19,6 +19,7 @@ def own_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
 
 
+@pytest.mark.long
 def test_history_is_kept_for_the_requested_duration() -> None:
     """A Kubernetes Lease, renewed each minute, provides the timestamps."""
     now = datetime.now(UTC)
@@ -47,6 +48,7 @@ def test_history_cannot_be_kept_by_duration_without_timestamps() -> None:
     assert (result.code, "--keep" in result.error) == (2, True)
 
 
+@pytest.mark.long
 def test_all_old_data_is_removed_unless_the_host_is_under_repair(tmp_path: Path) -> None:
     aside, lock = tmp_path / "data" / "member.20201218-151200_042a1b2c", tmp_path / "data" / "repair.lock"
     aside.mkdir(parents=True)

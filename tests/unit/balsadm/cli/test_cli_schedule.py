@@ -210,6 +210,7 @@ def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return directory
 
 
+@pytest.mark.long
 def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path) -> None:
     def enable(endpoint: str) -> Answer:
         (tmp_path / "clusters.toml").write_text(

@@ -15,6 +15,7 @@ from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 
+@pytest.mark.long
 def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As when all data dirs are gone and whatever starts etcd starts it again."""
     config = tmp_path / "clusters.toml"
@@ -35,6 +36,7 @@ def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypat
     assert remedies == [[], [], ["balsadm restore latest"], ["balsadm restore latest"]]
 
 
+@pytest.mark.long
 def test_an_unreachable_cluster_gets_advice_to_start_its_known_members(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -51,6 +53,7 @@ def test_an_unreachable_cluster_gets_advice_to_start_its_known_members(
         assert findings["no-leader"]["otherwise"] == "balsadm recover data"
 
 
+@pytest.mark.long
 def test_watch_continues_while_no_member_responds(monkeypatch: pytest.MonkeyPatch) -> None:
     """An outage is when an operator is most likely to watch."""
 

@@ -58,6 +58,7 @@ def test_reads_shrink_until_the_member_accepts_their_size(monkeypatch: pytest.Mo
         assert member.call(work) == keys
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("changed", ["large", "small"])
 def test_a_diff_reads_large_values_in_parts(changed: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Large and small values alternate, and only those of one kind have changed."""

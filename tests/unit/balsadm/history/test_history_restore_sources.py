@@ -92,6 +92,7 @@ def test_a_full_disk_is_noticed_before_anything_is_written(tmp_path: Path, monke
     assert unpack_problem(tmp_path / "packed") == "disk-space"
 
 
+@pytest.mark.long
 def test_printed_archives_are_private_and_leave_out_zombies(tmp_path: Path) -> None:
     source = db_with_members(tmp_path / "db", ["real", "zombie"], voters=(1,))
     (tmp_path / "out").mkdir(mode=0o755)

@@ -58,6 +58,7 @@ def test_only_own_addresses_count_as_local_even_if_any_can_be_bound() -> None:
     assert done.stdout.decode() == "['', '', '192.0.2.3']\n", done.stderr
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("ssh", ["", "alpine"])
 def test_two_members_on_one_host_are_told_apart(ssh: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if ssh:
@@ -137,6 +138,7 @@ def test_the_start_command_comes_from_the_host_inspection() -> None:
     assert start_of(Installation(host=unit), {}, runs=True) == "ssh m1 systemctl restart etcd@a"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("runtime", ["docker", "podman"])
 def test_a_stopped_container_is_started_by_its_runtime(
     runtime: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -175,6 +177,7 @@ def openrc_host(folder: Path, monkeypatch: pytest.MonkeyPatch, status: str) -> N
     (folder / "tools" / "rc-service").chmod(0o755)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("status", ["stopped", "crashed"])
 def test_openrc_distinguishes_a_stopped_member_from_a_failed_one(
     status: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -55,6 +55,7 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
     assert [server.data_dir for server in servers if server.name == tmp_path.name] == [f"{tmp_path}/data"]
 
 
+@pytest.mark.long
 def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pytest.MonkeyPatch) -> None:
     surveyed = Mock(wraps=survey_host)
     monkeypatch.setattr("balsad.balsadm.hosts.inspection.survey_host", surveyed)

@@ -54,6 +54,7 @@ def test_each_shell_parses_all_scripts():
     assert HERE.run("sh -n", send=b"\n".join(path.read_bytes() for path in SCRIPTS)) == ""
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("shell")
 def test_each_shell_inspects_a_member_and_replaces_its_files(tmp_path):
     with running(tmp_path, "m1", f"http://{tmp_path.name}.invalid:1") as data:

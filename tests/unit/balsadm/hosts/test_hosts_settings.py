@@ -193,6 +193,7 @@ def test_the_annotation_of_kubeadm_follows_the_client_urls() -> None:
     assert text.startswith(head.replace("old", "new"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("annotations", ["", "  annotations:\n", "  annotations:\n     a: b\n"])
 def test_each_start_makes_a_new_pod_and_an_edit_can_still_be_undone(annotations: str, tmp_path: Path) -> None:
     manifest, text = tmp_path / "manifests" / "etcd.yaml", f"metadata:\n{annotations}  name: etcd\n{POD}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from html.parser import HTMLParser
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -31,6 +32,7 @@ NASTY = st.one_of(
 )
 
 
+@pytest.mark.long
 @given(NASTY)
 def test_ui_markup_of_a_key_has_only_its_own_elements(key: bytes) -> None:
     found = Elements(tag("a", key_text(key), href=link("/key", key=key), title=key.decode(errors="replace"))).found

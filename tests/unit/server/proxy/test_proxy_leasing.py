@@ -302,6 +302,7 @@ async def _live(store: Store, chance: random.Random) -> tuple[int, int]:
     return reads, alone
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", [0, 3])
 def test_reads_are_never_stale(seed: int) -> None:
     loop = VirtualLoop()

@@ -162,6 +162,7 @@ def test_a_full_local_disk_is_one_interruption_until_changes_are_queued_again(
         assert running.archiver.dropped_revision == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_encrypted", [False, pytest.param(True, marks=pytest.mark.long)])
 @pytest.mark.parametrize("catch_up_revisions", [5, 10_000], ids=["snapshot", "watch"])
 def test_a_manual_restore_that_passed_the_stored_revision_starts_a_timeline(

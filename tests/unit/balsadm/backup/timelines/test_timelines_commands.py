@@ -124,6 +124,7 @@ def damage(path: Path, how: str) -> None:
         )
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", ["7b73d01", "ce9d24df", "timelines", "98a4ed6d", "observations"])
 def test_a_stored_target_is_listed_verified_restored_and_continued(world: World, release: str) -> None:
     world.unpack(release)
@@ -167,6 +168,7 @@ def test_a_stored_target_with_a_source_fault_is_refused(world: World) -> None:
     assert finding_ids(world.restore("latest")) == ["loss-backup-unusable"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["delete", "truncate", "flip"])
 def test_a_damaged_last_segment_is_refused_with_the_command_that_accepts_the_loss(world: World, how: str) -> None:
     world.unpack("timelines")
@@ -228,6 +230,7 @@ def test_a_time_after_the_last_stored_change_is_refused_if_the_cluster_has_chang
     assert world.restore("--timeline", 1).json["result"]["revision"] == revision
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("minutes", "findings"), [(0, []), (1, ["time-after-archiver"])])
 def test_a_time_after_the_last_heartbeat_is_refused_without_the_cluster(
     world: World, etcd: Member, minutes: int, findings: list[str]
@@ -354,6 +357,7 @@ def test_a_time_after_a_full_backup_is_exact_only_while_the_cluster_is_unchanged
     assert world.run("get", "/app/live").code == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("missing", [("timelines",), ("changes/*/marks",), ("timelines", "changes")], ids=" ".join)
 def test_a_partial_copy_is_refused_and_fails_verification(world: World, missing: tuple[str, ...]) -> None:
     world.unpack("98a4ed6d")
@@ -397,6 +401,7 @@ def test_a_compacted_revision_is_read_from_a_full_backup(world: World, etcd: Mem
     assert etcd.get("key") == b"wanted"
 
 
+@pytest.mark.long
 def test_a_stored_timeline_of_a_restore_resolves_to_the_restored_point(world: World) -> None:
     """This sample is of etcd 3.6 after: backup, restore, archived writes, restore, `restore --at 3`."""
     world.unpack("restored")

@@ -189,6 +189,7 @@ def test_the_first_backup_of_a_twin_does_not_count_for_another_cluster(world: Wo
     assert Checker(world, prod).latest().state == prod.log.current
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "action",
     [actions.enable_auth, actions.expire_election, actions.rename, actions.check_without_cluster],

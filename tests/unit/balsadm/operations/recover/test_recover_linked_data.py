@@ -32,6 +32,7 @@ def linked_host(root: Path, linked: str) -> MemberHost:
     return MemberHost(name="m1", data_dir=f"{root}/data", wal_dir=f"{root}/log" if linked == "log" else "")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("linked", ["data/member/wal", "data/member/snap", "data/member", "log"])
 def test_a_link_is_kept_wherever_the_replacement_is_interrupted(linked: str, tmp_path: Path, monkeypatch) -> None:
     failing_mv = f'#!/bin/sh\necho >> "$CALLS"\n[ $(wc -l < "$CALLS") != $FAILS ] && {shutil.which("mv")} "$@"\n'

@@ -275,6 +275,7 @@ def test_new_data_belongs_to_the_owner_of_the_old(owned: str, tmp_path: Path) ->
     assert (tmp_path / "disk" / "member" / "wal" / "new").owner() == "nobody"
 
 
+@pytest.mark.long
 @pytest.mark.skipif(not shutil.which("flock"), reason="flock is not installed")
 @pytest.mark.parametrize(("killed_after_s", "code"), [(95, 0), (1000, 1)])
 def test_stop_waits_until_a_hanging_etcd_is_killed(killed_after_s: int, code: int, tmp_path: Path) -> None:

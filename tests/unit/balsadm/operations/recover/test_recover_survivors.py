@@ -156,6 +156,7 @@ def test_members_that_bootstrapped_again_under_their_old_names_are_distinguished
     assert choose([old, behind, ahead]) is ahead
 
 
+@pytest.mark.long
 def test_a_newer_wal_at_the_former_location_of_a_member_is_reported(tmp_path: Path) -> None:
     places = {name: tmp_path / name for name in ("old", "new")}
     with Member(data_dir=str(places["old"])) as member:
