@@ -151,6 +151,34 @@ def forced_on_a_stale_member(stage):
 
 
 @scene(size=3)
+def restored_apart(stage):
+    """Without --initial-cluster, the hosts become three clusters with the same IDs."""
+    saved = stage.oracle.snapshot()
+    for host in stage.hosts:
+        host.erase_data()
+    for host in stage.hosts:
+        host.path("/opt/saved.db").write_bytes(saved)
+        host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")))
+        host.path("/srv/restored/member").rename(host.path(MEMBER))
+        host.start()
+    stage.write("first", 0)
+    stage.oracle.call(stage.hosts[1].address, "kv/put", key=encode("apart"))
+    assert stage.stops_at("two-histories", 3) == "recover --from m2"
+    stage.recover("--from m2", steps=["recover reset"])
+    assert all(stage.has("apart", host.address) for host in stage.hosts)
+
+
+@scene()
+def only_log_deleted(stage):
+    (host,) = stage.hosts
+    shutil.rmtree(host.path(f"{MEMBER}/wal"))
+    stage.stops_at("only-log-deleted", 3)
+    host.path("/opt/saved.db").write_bytes(stage.oracle.snapshot())
+    stage.run(f"restore {host.path('/opt/saved.db')} --yes")
+    assert stage.has("first")
+
+
+@scene(size=3)
 def newer_backup(stage):
     stale, *others = stage.hosts
     stale.stop()
