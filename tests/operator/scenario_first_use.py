@@ -142,7 +142,7 @@ def truncated_logs(operator):
         installation.stop(host)
         host.run(f"truncate -s 1500 {installation.data_dir}/member/wal/*.wal")
     (step,) = recover(operator, code=3)["result"]["steps"]
-    assert step["result"]["lost_writes"]["count"] > 0
+    assert step["command"] == "balsadm recover data --from m2"
     salvage = [*BALSADM, f"--endpoints={client_url(stale)}", "recover", "data", "--from=m2", "--accept-loss", "--yes"]
     subprocess.run(salvage, check=True)
 

@@ -78,5 +78,5 @@ PLANTED = {
         "no statement announced",
         {"engine.data_gate.DataGate._report": _skip},
     ),
-    "no-abandon": Planted("upgrade", "host_destroyed", "dead end", {"engine.journal.Journal.abandon": _skip}),
+    "no-abandon": Planted("upgrade", "host_destroyed", "dead end", {"engine.runner.Journal.abandon": _skip}),
 }

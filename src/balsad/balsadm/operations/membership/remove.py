@@ -63,10 +63,11 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     if is_gone and member.is_alive:
         problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
         raise problem.suggest(command_line("balsadm", "member", "remove", name))
-    if not member.member.clientURLs:
+    skips_host = is_gone or not member.member.name
+    if skips_host and not member.member.clientURLs:
         _refuse_forgotten(session, output, member)
     gate.report_finalizing(output, connect(session), member, others)
-    host = None if is_gone or not member.member.name else _find_host(session, output, member, others)
+    host = None if skips_host else _find_host(session, output, member, others)
     return RemovePlan(
         member=member.name,
         member_id=member.member.ID,

@@ -66,7 +66,9 @@ def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberH
             if not 1 < (read_db(host, plausible_revision) or 0) < mark.revision:
                 continue
             (position,) = read_positions([host])
-            if position.revision < mark.revision and combine(look_up_in_db(read_sample(host), view)) is Verdict.SAME:
+            # An only voter is behind no snapshot of its own history.
+            is_behind = position.revision < mark.revision and len(position.voters) > 1
+            if is_behind and combine(look_up_in_db(read_sample(host), view)) is Verdict.SAME:
                 earlier.append((write_mark(position), Verdict.SAME if position.has_exact_revision else Verdict.UNKNOWN))
     return replace(mark, earlier=tuple(earlier))
 
