@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import platform
 import subprocess
 import sys
@@ -61,6 +62,8 @@ def balsad(build: str) -> Contender:
 
 def _compiled_directory() -> str:
     """The directory of the compiled build, rebuilt if the source has changed. Raises LoadError."""
+    if existing := os.environ.get("BALSAD_BENCH_COMPILED"):
+        return os.path.abspath(existing)
     result = subprocess.run(
         [sys.executable, ROOT / "tools" / "compiled_build.py"], capture_output=True, text=True, check=False
     )

@@ -61,9 +61,13 @@ def put_keys(settings: Settings, address: str, keys: int) -> float:
     seconds = 0.0
     for first in range(0, keys, CHUNK_KEYS):
         settings.progress.update(f"{first} of {keys} keys put")
-        request = Request(TXN, _Txns(first, min(first + CHUNK_KEYS, keys)))
-        seconds += send_all(request, Target(address, 1, TXNS_IN_FLIGHT), Meter([])).seconds
+        seconds += put_range(address, first, min(first + CHUNK_KEYS, keys))
     return seconds
+
+
+def put_range(address: str, first: int, end: int) -> float:
+    """Put the keys with these numbers and return the elapsed seconds. Raises LoadError."""
+    return send_all(Request(TXN, _Txns(first, end)), Target(address, 1, TXNS_IN_FLIGHT), Meter([])).seconds
 
 
 def check_count(address: str, keys: int) -> None:
