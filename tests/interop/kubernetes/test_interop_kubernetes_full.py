@@ -70,8 +70,8 @@ def fill(client):
         client.kv.txn(success=[widget(number) for number in range(first, first + 100)], timeout=60)
 
 
+@pytest.mark.soak
 @pytest.mark.real
-@pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_the_objects_are_found_and_deleted_and_an_informer_sees_each_deletion(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))

@@ -83,8 +83,8 @@ def check_serves(members: Cluster, api: kubernetes.Kubernetes, name: str) -> Non
         assert len(api.kubectl("get", resource, "--no-headers").splitlines()) == count
 
 
+@pytest.mark.soak
 @pytest.mark.real
-@pytest.mark.long
 @pytest.mark.timeout(3600)
 def test_the_api_server_serves_through_its_restart_and_the_loss_of_the_leader(tmp_path: Path) -> None:
     kubernetes.find("kube-apiserver")

@@ -30,7 +30,7 @@ from tests.kit.certs.authority import Authority
 from tests.kit.hosts.recover_hosts import Hosts, programs_of
 from tests.kit.waiting import wait_for_success, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.slow, pytest.mark.soak]
 LINE = "3.5"
 WRITE_PAUSE_S = 0.02
 BUMP = 1_000_000_000

@@ -122,7 +122,7 @@ def add_and_remove_member(members, urls):
     return guest_id
 
 
-@pytest.mark.long
+@pytest.mark.soak
 @pytest.mark.real
 @pytest.mark.timeout(7200)
 def test_members_guard_and_proxy_do_not_grow_under_churn(tmp_path, monkeypatch):
