@@ -45,7 +45,7 @@ sys.dont_write_bytecode = False
 os.environ.setdefault("BALSAD_TIMING", "observe_s=0")
 
 # `make test ARGS=...` must not pass its arguments on to tests that run make themselves.
-for name in ("ARGS", "MAKEFLAGS", "MAKEOVERRIDES"):
+for name in ("ARGS", "VENV", "MAKEFLAGS", "MAKEOVERRIDES"):
     os.environ.pop(name, None)
 
 if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
