@@ -21,6 +21,7 @@ from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeou
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.survey.data.kept_data import SnapshotMark
 from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites
 from balsad.balsadm.texts import Texts
 
@@ -97,6 +98,21 @@ def test_an_origin_keeps_the_options_of_its_target() -> None:
     stored = '{"target": "s3://b/p", "target_options": ["addressing=virtual"], "backup": "", "revision": 3}'
 
     assert of_plain(RestoreOrigin, json.loads(stored)).target_options == ("addressing=virtual",)
+
+
+def test_a_source_mark_keeps_the_verdicts_on_earlier_members() -> None:
+    stored = '{"revision": 9, "earlier": [["m1 a1 (2, 7) 4", "same"]]}'
+
+    assert of_plain(SnapshotMark, json.loads(stored)).earlier == (("m1 a1 (2, 7) 4", "same"),)
+
+
+def test_a_renewal_within_an_interrupted_operation_names_that(tmp_path: Path) -> None:
+    sample, added = tmp_path / "sample", '"within": "20261226-090000-prod", "lacks_quorum": true, "kind":'
+    sample.write_text(RESUMED.with_stem("certificates").read_text().replace('"kind":', added, 1))
+
+    renewal = load(sample, tmp_path)
+
+    assert (renewal.journal.outer.id, renewal.plan.lacks_quorum) == ("20261226-090000-prod", True)
 
 
 def test_an_abandoned_journal_has_its_baseline_locks_and_command(tmp_path: Path) -> None:
