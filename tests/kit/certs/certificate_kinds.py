@@ -491,3 +491,47 @@ _add("policy_required_after_one", False, _below_intermediate, [x509.PolicyConstr
 _add("policy_required_after_two", True, _below_intermediate, [x509.PolicyConstraints(2, None)], [])
 _add("policy_required_by_leaf", False, _below_intermediate, [], [_REQUIRED])
 _add("policy_required_by_root", True, _below_root, extensions=((_REQUIRED, True),))
+
+
+def _with_copy_of_root(name: str, *, is_forged: bool = False, **copy_fields: Any) -> Kind:
+    root = authority(f"{name} ca")
+    signer = authority(f"{name} ca") if is_forged else root
+    return Kind((issue(name, signer), authority(f"{name} ca", key=signer.key, **copy_fields)), (root,))
+
+
+def _with_copy_of_intermediate(name: str, **copy_fields: Any) -> Kind:
+    root = authority(f"{name} root")
+    middle = authority(f"{name} ca", root)
+    return Kind((issue(name, middle), authority(f"{name} ca", root, key=middle.key, **copy_fields), middle), (root,))
+
+
+def _with_cross_certificate(name: str, **cross_fields: Any) -> Kind:
+    old = authority(f"{name} old", days=(-9, -1))
+    crossed = _with_copy_of_root(name, by=old, **cross_fields)
+    return replace(crossed, chain=(*crossed.chain, old))
+
+
+def _with_both_cas(name: str) -> Kind:
+    old, new = authority(f"{name} ca"), authority(f"{name} ca")
+    return Kind((issue(name, new), old, new), (old, new))
+
+
+def _named_like_its_ca(name: str) -> Kind:
+    root = authority(name)
+    return Kind((issue(name, root), root), (root,))
+
+
+def _with_root(name: str, **fields: Any) -> Kind:
+    alone = _leaf(name, **fields)
+    return replace(alone, chain=alone.chain + alone.trust)
+
+
+_add("sends_expired_copy_of_root", True, _with_copy_of_root, days=(-9, -1))
+_add("sends_copy_of_root_that_may_not_sign", True, _with_copy_of_root, usage=("crl_sign",))
+_add("sends_forged_copy_of_root", False, _with_copy_of_root, is_forged=True)
+_add("sends_copy_of_intermediate_that_may_not_sign", True, _with_copy_of_intermediate, usage=("crl_sign",))
+_add("sends_cross_certificate_of_expired_root", True, _with_cross_certificate)
+_add("sends_expired_cross_certificate", True, _with_cross_certificate, days=(-9, -1))
+_add("sends_old_and_new_ca_of_one_name", True, _with_both_cas)
+_add("sends_ca_of_its_own_name", True, _named_like_its_ca)
+_add("sends_root_with_any_purpose_leaf", True, _with_root, purposes=(Purpose.ANY_EXTENDED_KEY_USAGE,))

@@ -73,7 +73,7 @@ _REJECTED: Final = 28
 _COMMON_REFUSALS: Final = (UNKNOWN_AUTHORITY, EXPIRED, WRONG_PURPOSE)
 """OpenSSL has a specific alert and error for these. If it does not object, the end of the handshake fails."""
 _DER: Final = 2  # _ssl.ENCODING_DER
-_TRUSTED_MAX: Final = 200
+_TRUSTING_MAX: Final = 200
 _CLIENT_AND_SERVER: Final = b"\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x02\x06\x08\x2b\x06\x01\x05\x05\x07\x03\x01"
 # OpenSSL's appendix to a certificate: purposes for which it is trusted or rejected. Source: X509_CERT_AUX.
 _TRUST: Final = b"\x30\x16\x30\x14" + _CLIENT_AND_SERVER
@@ -150,7 +150,6 @@ class TrustContext(ssl.SSLContext):
     _plain: Callable[[], ssl.SSLContext]
     _names_count = False
     _allowed: AllowedNames | None = None
-    _trusting: ssl.SSLContext | None = None
 
     def trust(self, plain: Callable[[], ssl.SSLContext], allowed: AllowedNames | None = None) -> None:
         """Enable the checks. `plain` makes a context like this one that trusts no CA yet.
@@ -171,7 +170,7 @@ class TrustContext(ssl.SSLContext):
         ssl.SSLContext.check_hostname.__set__(self, False)  # type: ignore[attr-defined]
         self._has_callback = True
         self._plain = plain
-        self._trusted: set[bytes] = set()
+        self._trusting: dict[tuple[bytes, ...], ssl.SSLContext] = {}
         # Not through the property of `ssl`, which converts the numbers of each message to enum members.
         _NATIVE["_msg_callback"].__set__(self, self._on_message)
 
@@ -202,11 +201,6 @@ class TrustContext(ssl.SSLContext):
             _NATIVE[name].__set__(self, value)
         else:
             super().__setattr__(name, value)
-
-    def prepare(self) -> None:
-        """Load the files for special certificates now: later, during a renewal, they may not fit together."""
-        if self._has_callback:
-            self._trusting = self._plain()
 
     @property
     def check_hostname(self) -> bool:
@@ -249,7 +243,7 @@ class TrustContext(ssl.SSLContext):
                 return
             verdict = self._check(connection, shown)
             if not verdict.refusal and verdict.is_complete:
-                connection.context = self._context_trusting(shown[0])
+                connection.context = self._context_trusting(verdict.anchors)
             elif verdict.refusal and verdict.refusal not in _COMMON_REFUSALS:
                 connection.context = rejecting = TrustContext(self.protocol)
                 _add(rejecting, shown[0], _REJECT)
@@ -283,16 +277,18 @@ class TrustContext(ssl.SSLContext):
             if connection.session_reused and connection.server_side and not verdict.is_complete:
                 connection.refusal = "a resumed session cannot be verified without the package cryptography"
 
-    def _context_trusting(self, leaf: bytes) -> ssl.SSLContext:
-        """A context whose trust store holds the leaves that the verifier has accepted, and nothing else."""
-        if self._trusting is None or len(self._trusted) >= _TRUSTED_MAX:
-            self._trusting = self._plain()
-            self._trusted.clear()
-        if leaf not in self._trusted:
-            lower_security_level(self._trusting, 1)  # Level 2 refuses RSA keys that Go accepts.
-            _add(self._trusting, leaf, _TRUST)
-            self._trusted.add(leaf)
-        return self._trusting
+    def _context_trusting(self, anchors: tuple[bytes, ...]) -> ssl.SSLContext:
+        """A context that trusts only these. In a shared store, OpenSSL would take one leaf for another's issuer."""
+        context = self._trusting.get(anchors)
+        if context is None:
+            context = self._plain()
+            lower_security_level(context, min(self.security_level, 1))  # Level 2 refuses RSA keys that Go accepts.
+            for anchor in anchors:
+                _add(context, anchor, _TRUST)
+            if len(self._trusting) >= _TRUSTING_MAX:
+                self._trusting.clear()
+            self._trusting[anchors] = context
+        return context
 
 
 @cache
@@ -301,8 +297,8 @@ def _established_context() -> ssl.SSLContext:
     return TrustContext(ssl.PROTOCOL_TLS_CLIENT)
 
 
-def _add(context: ssl.SSLContext, leaf: bytes, mark: bytes) -> None:
-    with as_file(to_pem(leaf + mark, "TRUSTED CERTIFICATE")) as path:
+def _add(context: ssl.SSLContext, certificate: bytes, mark: bytes) -> None:
+    with as_file(to_pem(certificate + mark, "TRUSTED CERTIFICATE")) as path:
         context.load_verify_locations(path)
 
 

@@ -39,10 +39,14 @@ _WIDE_ENCODINGS: Final = {0x1C: "utf-32-be", 0x1E: "utf-16-be"}
 class Verdict:
     """A chain is refused with a reason, or accepted for a period. Unless `is_complete`, OpenSSL must accept it too."""
 
-    __slots__ = ("is_complete", "not_after", "not_before", "refusal")
+    __slots__ = ("anchors", "is_complete", "not_after", "not_before", "refusal")
 
-    def __init__(self, refusal: str, chain: Sequence[Link] = (), *, is_complete: bool = True) -> None:
+    def __init__(
+        self, refusal: str, chain: Sequence[Link] = (), *, anchors: Sequence[Link] = (), is_complete: bool = True
+    ) -> None:
         self.refusal = refusal
+        self.anchors = tuple(link.der for link in anchors)
+        """The certificates that OpenSSL must trust in order to follow a complete verdict."""
         self.is_complete = is_complete
         self.not_before = max((link.not_before for link in chain), default="")
         self.not_after = min((link.not_after for link in chain), default="")
@@ -89,12 +93,31 @@ class Verifier:
             shown, roots, has_signed or _left_to_openssl, purpose=self._purpose, now=now, allows_sha1=self._allows_sha1
         )
         chain = search.find()
-        return Verdict("", chain, is_complete=has_signed is not None) if chain else Verdict(search.refusal)
+        if not chain:
+            return Verdict(search.refusal)
+        if has_signed is None:
+            return Verdict("", chain, is_complete=False)
+        return Verdict("", chain, anchors=self._choose_anchors(shown, chain))
+
+    def _choose_anchors(self, shown: list[Link], chain: list[Link]) -> list[Link]:
+        """The leaf, and its verified issuer where that helps.
+
+        If OpenSSL trusts only the leaf, it still builds a chain from the CAs that the peer sent, and checks it. If it
+        trusts the issuer too, it ignores those CAs, but checks the usages of the leaf.
+        """
+        issuer = _folded(chain[0].issuer)
+        if self._has_ordinary_usage(chain[0]) and any(_folded(link.subject) == issuer for link in shown[1:]):
+            return chain[:2]
+        return chain[:1]
+
+    def _has_ordinary_usage(self, leaf: Link) -> bool:
+        if leaf.has_netscape_type or (ANY_PURPOSE in leaf.purposes and self._purpose not in leaf.purposes):
+            return False
+        return leaf.key_usage is None or bool(leaf.key_usage & _WANTED[self._purpose])
 
     def _is_ordinary(self, links: list[Link]) -> bool:
         """Whether these certificates, the leaf first, form at most one chain, about which OpenSSL is no stricter."""
-        usage = links[0].key_usage
-        if usage is not None and not usage & _WANTED[self._purpose]:
+        if not self._has_ordinary_usage(links[0]):
             return False
         by_name: dict[bytes, Link] = {}
         for link in links:

@@ -16,7 +16,7 @@ from balsad.base.tls.verifier import Verifier
 from balsad.server.transport import ServerTls
 from balsad.server.transport.tls import client_context, make_context
 from balsad.server.transport.tls.limits import limits_of
-from tests.kit.certs.certificate_kinds import HOST, KINDS, ordinary
+from tests.kit.certs.certificate_kinds import HOST, KINDS, Kind, authority, issue, ordinary, rsa_key
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]
 
@@ -81,6 +81,52 @@ def test_server_verification_matches_go(name: str, pair: tuple[str, str, str], t
     else:
         with pytest.raises(ssl.SSLCertVerificationError):
             shake_hands(server, client)
+
+
+@pytest.mark.parametrize("side", ["listener", "dialer"])
+def test_a_verdict_does_not_depend_on_earlier_connections(
+    side: str, pair: tuple[str, str, str], tmp_path: Path
+) -> None:
+    root = authority("etcd")
+    namesake, unusual = issue("etcd", root), issue("admin", root, usage=("data_encipherment",))
+    with_expired_root = (issue("user", root), authority("etcd", key=root.key, days=(-9, -1)))
+    trust = Kind((namesake,), (root,)).write(tmp_path)[2]
+    listener = make_context(ServerTls(cert_file=pair[0], key_file=pair[1], trusted_ca_file=trust))
+    dialer = client_context(cacert=trust)
+
+    def connect(peer: Kind) -> None:
+        chain, key, _ = peer.write(tmp_path / "peer")
+        if side == "listener":
+            shake_hands(listener, client_context(cacert=pair[2], cert=chain, key=key))
+        else:
+            shake_hands(make_context(ServerTls(cert_file=chain, key_file=key)), dialer)
+
+    for shown in 2 * [(unusual,), (namesake,), (unusual,), (issue("etcd", root),), with_expired_root]:
+        connect(Kind(shown, ()))
+    with pytest.raises(ssl.SSLCertVerificationError):
+        connect(Kind((issue("admin", namesake), namesake), ()))
+
+
+@pytest.mark.parametrize("version", VERSIONS, ids=str)
+def test_an_unusual_client_is_accepted_while_the_key_is_replaced(version: ssl.TLSVersion, tmp_path: Path) -> None:
+    own = ordinary().write(tmp_path / "own")
+    chain, key, trust = KINDS["kubernetes_recipe"]().write(tmp_path)
+    server = make_context(ServerTls(cert_file=own[0], key_file=own[1], trusted_ca_file=trust))
+    client = client_context(cacert=own[2], cert=chain, key=key)
+    client.maximum_version = version
+    Path(own[1]).unlink()
+    assert shake_hands(server, client)[0].getpeercert()
+
+
+def test_an_unusual_client_is_accepted_with_rsa_key_exchange(tmp_path: Path) -> None:
+    root, suite = authority("ca"), "AES128-GCM-SHA256"
+    leaf = issue("member", root, key=rsa_key(2048), usage=("key_encipherment",))
+    chain, key, trust = Kind((leaf,), (root,)).write(tmp_path)
+    server = make_context(ServerTls(cert_file=chain, key_file=key, trusted_ca_file=trust, cipher_suites=(suite,)))
+    client = client_context(cacert=trust, cert=chain, key=key)
+    client.maximum_version = ssl.TLSVersion.TLSv1_2
+    client.set_ciphers(suite)
+    assert shake_hands(server, client)[0].getpeercert()
 
 
 def test_untrusted_chains_are_not_retained() -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ssl
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -96,14 +97,15 @@ def make_context(tls: ServerTls) -> ssl.SSLContext:
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
     context.trust(lambda: _plain(tls), tls.allowed)
-    context.prepare()
     return context
 
 
 def _plain(tls: ServerTls) -> ssl.SSLContext:
     """The context that continues a handshake after the client's certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    _prepare(context, tls)
+    # During a renewal the files may not match, which RenewedFiles logs. Only RSA key exchange needs our key this late.
+    with suppress(OSError, ValueError):
+        _prepare(context, tls)
     context.verify_mode = ssl.CERT_REQUIRED
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
