@@ -146,6 +146,35 @@ def laptop(operator):
         restart_sshd(host)
 
 
+def restricted_hosts(operator):
+    """From a bastion that reaches only sshd. Each refusal has a test that fails for the same reason."""
+    *members, bastion = operator.cluster.hosts
+    first = members[0]
+    recover = f"balsadm --endpoints {client_url(first)} recover"
+
+    def refused(reason):
+        code, printed = without_terminal(bastion, f"{recover} --yes")
+        assert code == 3
+        assert not re.search("no leader|certs|No member|Welcome", printed)
+        code, printed = without_terminal(bastion, re.findall(r"ssh .*etcd-m1.*", printed)[-1])
+        assert code != 0 and reason in printed
+
+    entries = (f"Host etcd-{host.name}\nHostName {host.address}\nRemoteCommand bash -l\n" for host in members)
+    bastion.write("/var/ops/.ssh/config", "".join(entries))
+    bastion.run("iptables -A OUTPUT -d 10.0.0.0/24 -p tcp ! --dport 22 -j REJECT")
+    first.write("/etc/ssh/banner", "Welcome\n")
+    restart_sshd(first, "AllowTcpForwarding no", "Banner /etc/ssh/banner")
+    refused("prohibited")
+    with moved_away(bastion, "id_ed25519"):
+        refused("Permission denied")
+    restart_sshd(first)
+    allow_sudo(first, "PASSWD:")
+    refused("a password is required")
+    allow_sudo(first, "NOPASSWD:")
+    assert without_terminal(bastion, recover)[0] == 0
+    bastion.run("iptables -F OUTPUT; rm ~ops/.ssh/config")
+
+
 def main():
     name, scenarios = sys.argv[1].split(",")
     directory = Path(sys.argv[2])

@@ -10,7 +10,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.timeout(2500)]
 
 
 @pytest.mark.parametrize(
-    "scenarios", ["sudo_with_agent+passwords", pytest.param("one_screen+no_access+laptop", marks=pytest.mark.soak)]
+    "scenarios",
+    ["sudo_with_agent+passwords", pytest.param("one_screen+no_access+restricted_hosts+laptop", marks=pytest.mark.soak)],
 )
 def test_recover_works_with_the_access_of_an_ordinary_user(scenarios, tmp_path):
     for program in ("/usr/bin/sudo", "/usr/sbin/sshd"):

@@ -75,8 +75,8 @@ class LockFile:
         return re.findall(r"(?m)^member\.(.+)$", self._run("list_directory"))
 
     def removal_command(self) -> str:
-        remove, ssh = shlex.join(["rm", f"{self._host.repair_dir}/repair.lock"]), self._host.ssh
-        return shlex.join(["ssh", ssh, remove]) if ssh else remove
+        sudo = ["sudo"] if self._host.uses_sudo else []
+        return self._host.over_ssh(shlex.join([*sudo, "rm", f"{self._host.repair_dir}/repair.lock"]), is_quoted=True)
 
     def _run(self, function: str, *arguments: str) -> str:
         return machine_of(self._host).run(_SCRIPT.call(function, *arguments, directory=self._host.repair_dir))

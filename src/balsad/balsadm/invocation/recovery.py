@@ -93,7 +93,8 @@ class Recovery:
             if action is None or action in self.attempted:
                 self.dialog.hand_over(report, situation, has_failed=action is not None)
                 # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
-                is_refusal = action is None and report.members and situation.id is not SituationId.WRITES_ELSEWHERE
+                is_found = report.members or report.facts.refused_access
+                is_refusal = action is None and is_found and situation.id is not SituationId.WRITES_ELSEWHERE
                 self.output.code = REFUSED if is_refusal else FAILED
                 return
             self.attempted.add(action)
@@ -123,7 +124,11 @@ class Recovery:
         depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
         depth = replace(depth, may_prompt=True, expects_ssh=True, starts_helpers=True)
         report = examine(self.context, (*_CHECKS, *_ALSO_REPORTED), depth=depth)
-        if report.failure is not None and report.failure.code == USAGE and not report.members:
+        if (
+            report.failure is not None
+            and report.failure.code == USAGE
+            and not (report.members or report.facts.refused_access)
+        ):
             raise report.failure
         self._note_replacements(report)
         return report, situations(report.facts, self.answers)[0]

@@ -26,6 +26,7 @@ from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_m
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.cluster.zombies import find_zombies
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.facts import Facts, MemberFacts, OpenRepair, Unread, address, members_of
@@ -35,6 +36,7 @@ from balsad.client.messages import Member
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.survey.host_evidence import Visit
 
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
@@ -118,7 +120,7 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         return ClusterSurvey(_facts_of(sources, members, depth), members)
     if is_serving and session.connection.cluster is None and not (depth.expects_ssh or _has_shrunk(session, members)):
         depth = replace(depth, uses_ssh=False)
-    if is_serving and len(members) > 2:  # nothing suggests a fault, so no host is worth a password
+    if is_serving and len(members) > 2 and _open_repair(sources) is None:  # no fault, so no host is worth a password
         depth = replace(depth, may_prompt=False)
     with visiting_hosts(depth) as renew_deadline:
         if failure is not None and failure.id in _NO_MEMBER_LIST:
@@ -126,7 +128,7 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         facts = _facts_of(sources, members, depth)
         renew_deadline()
         visits = _visit_hosts(sources, facts, members, depth)
-    facts = _with_visits(facts, visits)
+    facts = replace(_with_visits(facts, visits), refused_access=_refused_access(session, members, failure))
     if depth.is_thorough and facts.members and facts.repair is None:
         from balsad.balsadm.hosts.inspection import surveying_once
         from balsad.balsadm.survey.copies.comparison import with_copies
@@ -135,6 +137,16 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         with visiting_hosts(replace(depth, may_prompt=False)), surveying_once():
             facts = with_copies(sources, facts, visits)
     return ClusterSurvey(facts, members, failure, visits)
+
+
+def _refused_access(
+    session: ClusterSession, members: Sequence[MemberStatus], failure: Problem | None
+) -> Refusal | None:
+    if failure is None or failure.id not in _NO_MEMBER_LIST:
+        return None
+    is_rejected = failure.code == USAGE or any(member.health is Health.TLS_REJECTED for member in members)
+    is_cause = session.connection.lacks_tls_files if is_rejected else not members
+    return next((refusal for _, refusal in list(ATTENDANCE.refusals.values())), None) if is_cause else None
 
 
 def _has_shrunk(session: ClusterSession, members: Sequence[MemberStatus]) -> bool:
@@ -155,7 +167,7 @@ def _probe(session: ClusterSession) -> tuple[list[MemberStatus], Problem | None]
     try:
         return session.probe(), None
     except Problem as problem:
-        if "client" not in vars(session):
+        if "client" not in vars(session) or problem.id == "no-forwarding":
             raise
         return [], problem
 

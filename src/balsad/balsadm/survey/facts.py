@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
     from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.cluster.members import MemberStatus
+    from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
 
@@ -207,6 +208,8 @@ class Facts:
     """Whether a check has found an error."""
     local_obstacle: str = ""
     """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
+    refused_access: Refusal | None = None
+    """Of ssh or sudo, if that is why the members or their certificates are unknown."""
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
     alarms: Mapping[str, str] = field(default_factory=dict)

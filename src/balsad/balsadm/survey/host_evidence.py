@@ -25,11 +25,12 @@ from balsad.balsadm.hosts.local_clusters import find_installed, listen_addresses
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.hosts.network import assigned_addresses
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files, require_rejoins
 from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
 from balsad.balsadm.hosts.transport.interface import Refusal
-from balsad.balsadm.hosts.transport.logins import sudo_refusal
+from balsad.balsadm.hosts.transport.logins import sudo_error, sudo_refusal
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.survey import obstacles
@@ -169,10 +170,11 @@ class HostExaminer:
         return HostEvidence(access=HostAccess.UNCLEAR, host=host.place, reason=reason, command="".join(commands[:1]))
 
     def _without_access(self, host: MemberHost, problem: Problem) -> HostEvidence:
-        reason, test = str(problem.facts.get("reason", "")).rstrip("."), command_line("ssh", host.ssh, "true")
+        reason, test = str(problem.facts.get("reason", "")).rstrip("."), ssh_command(host.ssh, "true")
         refusal = problem.refusal if isinstance(problem, HostUnreachable) else Refusal(test)
         if isinstance(problem, PermissionMissing):
             reason, refusal = self.texts("access.no-sudo", path=problem.facts["path"]), sudo_refusal(host.ssh)
+            reason += f" ({error})" if (error := sudo_error(host.ssh)) else ""
         if refusal is None:
             return HostEvidence(access=HostAccess.UNREACHABLE, host=host.place, reason=reason, command=test)
         return HostEvidence(

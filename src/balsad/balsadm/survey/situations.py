@@ -42,6 +42,12 @@ class TableRule:
 
 _UNEXAMINED: Final = (Id.UNVISITED, Id.NO_ACCESS, Id.CHANGED_KEY, Id.UNCLEAR, Id.UNCLEAR_START, Id.UNMANAGED, Id.POD)
 _FAILING: Final = (Id.REJECTED, Id.ACCESS_DENIED, Id.PARTITIONED, Id.LAGGING, Id.NOT_LISTENING)
+_REFUSED_ACCESS: Final = TableRule(
+    blockers.refused_access,
+    (Id.NO_ACCESS, Id.CHANGED_KEY),
+    "The members or their certificates are unknown, because ssh or sudo was refused",
+    "Get access to the host",
+)
 
 RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     Stage.OPERATION: (
@@ -54,9 +60,9 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
         TableRule(
             blockers.open_operation,
-            (Id.OPERATION_RUNNING, Id.INTERRUPTED, Id.INTERRUPTED_ABSENT),
+            (Id.OPERATION_RUNNING, Id.INTERRUPTED, Id.INTERRUPTED_ABSENT, Id.NO_ACCESS, Id.CHANGED_KEY),
             "It is running, or was interrupted",
-            "Wait, or `recover resume`; `--gone` if it needs a lost host",
+            "Wait, or `recover resume`; `--gone` if it needs a lost host; get access to a host that refuses it",
         ),
     ),
     Stage.NO_MEMBERS: (
@@ -66,8 +72,10 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Nothing names a member, or the unit of this machine's member lacks its settings",
             "Run balsadm on a member's host; put the settings back",
         ),
+        _REFUSED_ACCESS,
     ),
     Stage.ANY: (
+        _REFUSED_ACCESS,
         TableRule(
             blockers.scaled_down, (Id.SCALED_DOWN,), "A StatefulSet has fewer replicas than members", "`kubectl scale`"
         ),

@@ -1,7 +1,11 @@
 """The choice of a login, and the password for sudo. tests/operator/scenario_access.py has real hosts."""
 
+from dataclasses import replace
+
 import pytest
 
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin
 from balsad.balsadm.hosts.transport.interface import LOGIN, HostUnreachable
 from balsad.balsadm.hosts.transport.logins import JumpError, refusal_of
 from balsad.balsadm.hosts.transport.machine import Machine
@@ -41,3 +45,16 @@ def test_the_password_reaches_neither_the_arguments_nor_the_input_of_a_script(re
 
     assert output == "a\n\nb"
     assert "s3cr3t" not in (tmp_path / "seen").read_text()
+
+
+def test_printed_commands_use_the_alias_and_give_sudo_a_terminal(monkeypatch):
+    monkeypatch.setitem(TYPED_LOGINS, "host", TypedLogin(("ssh", "alias"), sudo_prompts=True))
+    host = MemberHost(name="m1", ssh="host", uses_sudo=True)
+
+    assert host.command_from_here("journalctl") == "ssh -t alias sudo journalctl"
+    assert host.over_ssh("id") == "ssh alias id"
+
+
+def test_only_settings_that_ssh_has_reported_are_overridden():
+    assert HOST.overrides == []
+    assert replace(HOST, settings={"remotecommand": "bash -l", "stdinnull": "no"}).overrides == ["-oRemoteCommand=none"]

@@ -147,3 +147,9 @@ def test_a_block_that_reuses_shells_reports_a_missing_ssh(monkeypatch, tmp_path)
 
     with reusing_shells(), pytest.raises(Problem, match="no-ssh"):
         Machine("far", "m1").run("true")
+
+
+def test_a_call_waits_for_a_free_session_and_keeps_its_input(login, tmp_path):
+    refuse_once = f"if mkdir {tmp_path}/refused; then echo 'Session open refused by peer' >&2; exit 255; fi"
+
+    assert login(f"{refuse_once}\nexec sh").run("cat", send=iter([b"a", b"b"])) == "ab"

@@ -13,6 +13,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
@@ -39,6 +40,7 @@ STATES = {
     "moved": (Health.DOWN, replace(EXAMINED, data=DataState.PRESENT, addresses=("10.1.0.9",))),
 }
 OTHER_STATES = {
+    "refused": (Health.STOPPED, replace(STATES["denied"][1], is_refused=True)),
     "unvisited": (Health.STOPPED, HostEvidence()),
     "failed": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, has_failed=True)),
     "misconfigured": (
@@ -218,6 +220,10 @@ EXAMPLES = [
     (replace(THREE, copies=(replace(SNAPSHOT, is_declined=True),)), "healthy", ""),
     (replace(THREE, has_errors=True), "unexplained", ""),
     (Facts(now=0), "not-found", ""),
+    (Facts(now=0, endpoints=("host:2379",), refused_access=Refusal("ssh host id")), "no-access", "ssh host id"),
+    (survey("stopped", endpoints=("host:2379",), refused_access=Refusal("ssh host id")), "no-access", "ssh host id"),
+    (survey("up", "up", "refused", repair=replacing("m3")), "no-access", "ssh host true"),
+    (survey("up", "up", "refused", repair=replacing("m2")), "interrupted", "recover resume"),
     (Facts(now=0, local_obstacle="No file."), "not-startable", ""),
     (survey("up", "up", "off", repair=replacing("m3")), "interrupted-absent", "recover resume"),
     (survey("up", "off", "off", replica_findings=(SCALED,)), "scaled-down", "kubectl scale"),

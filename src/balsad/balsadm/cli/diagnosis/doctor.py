@@ -12,6 +12,7 @@ from balsad.balsadm.cluster.members import cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.checks import CHECKS, HOSTS
 from balsad.balsadm.doctor.health import Report, examine
+from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color
@@ -99,7 +100,9 @@ def report_failure(output: Output, report: Report, findings: Sequence[Finding]) 
     else:  # the problem's own message sends other commands here
         output.record_failure(failure)
         output.note(text_id, **failure.facts)
-        if not report.members and failure.code != USAGE:
+        if report.facts.refused_access is not None:
+            ATTENDANCE.note_refusals()
+        elif not report.members and failure.code != USAGE:
             reason = report.facts.local_obstacle
             output.note("situation.not-startable" if reason else "situation.not-found", reason=reason)
     for finding in findings:

@@ -67,6 +67,9 @@ class _Terminal:
         self.is_interactive = sys.stdin.isatty() and self.output.format != "json" and not context.flags.on("yes")
 
     def describe(self, report: Report, situation: Situation) -> None:
+        if report.facts.refused_access is not None:  # any other finding would be a symptom
+            ATTENDANCE.note_refusals()
+            return
         if not report.members:
             self._say_not_found(report)
         else:

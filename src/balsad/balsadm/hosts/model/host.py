@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
+
 POD_PREFIX: Final = "pod:"
 """A pod has `pod:NAMESPACE/NAME` in place of a name for ssh."""
 DEFAULT_SERVICE: Final = "etcd.service"
@@ -72,7 +74,8 @@ class MemberHost:
         if not self.ssh:
             return command
         is_plain = not is_quoted and re.fullmatch(r"[\w@+=:,./ -]*", command)
-        return f"ssh {shlex.quote(self.ssh)} {command if is_plain else shlex.quote(command)}"
+        ssh = ssh_command(self.ssh, runs_sudo="sudo" in command.split())
+        return f"{ssh} {command if is_plain else shlex.quote(command)}"
 
     @property
     def place(self) -> str:

@@ -7,9 +7,12 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.output.printer import Output
+
+if TYPE_CHECKING:
+    from balsad.balsadm.hosts.transport.interface import Refusal
 
 
 class Attendance:
@@ -21,8 +24,8 @@ class Attendance:
         """Options for ssh. While there are any, nothing prompts."""
         self.named_hosts: frozenset[str] = frozenset()
         """The hosts of the endpoints that the operator has given."""
-        self.refusals: dict[str, tuple[str, str]] = {}
-        """By host: why its last login was refused, and a command that tests it."""
+        self.refusals: dict[str, tuple[str, Refusal]] = {}
+        """By host: why its last login, or sudo there, was refused."""
         self.is_interrupted = False
         """Threads that outlive an interrupted command must not log in again."""
         self._cleanups = ExitStack()
@@ -38,6 +41,9 @@ class Attendance:
             yield
         except KeyboardInterrupt:
             self.is_interrupted = True
+            if self.may_prompt and os.isatty(2):  # the cursor may be behind a prompt
+                with suppress(OSError):
+                    os.write(2, b"\n")
             raise
         finally:
             self.close()
@@ -69,8 +75,10 @@ class Attendance:
 
     def note_refusals(self) -> None:
         """For a command that has not got as far as the members, whose findings would say it."""
-        for host, (reason, test) in list(self.refusals.items()):
-            self.note("access.refused", host=host, reason=reason, command=test)
+        for host, (reason, refusal) in list(self.refusals.items()):
+            if refusal.needs_terminal and self.output is not None:
+                reason = self.output.text("access.needs-terminal", reason=reason)
+            self.note("access.refused", host=host, reason=reason, command=refusal.test)
 
     @property
     def may_prompt(self) -> bool:

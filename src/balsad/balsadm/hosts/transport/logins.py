@@ -18,6 +18,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin, ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.connection import Completed, Connection, Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import LOGIN, Refusal, describe_failure
@@ -53,7 +54,11 @@ class HostLogin:
     failure: LoginError | None = None
     """Set once the operator's answers were refused."""
     is_checked: bool = False
+    sudo_prompts: bool = False
     wants_password: bool = False
+    """Until the operator has answered."""
+    sudo_error: str = ""
+    """Why sudo does not make the ssh user root."""
     sudo_password: str = field(default="", repr=False)
     mutex: threading.RLock = field(default_factory=threading.RLock)
 
@@ -84,8 +89,12 @@ class Logins:
             known = self._by_address.get(address)
             if not (candidates := [known] if known else self._resolve(address)):
                 return None
+            own = min(candidates, key=lambda candidate: candidate.account.entry is None)
+            TYPED_LOGINS.setdefault(address, TypedLogin((*_typed_ssh(own), own.name)))  # in case the login fails
             master = self._first_accepted(candidates, min(timeout_s, LOGIN_S))
-            self._by_address[address] = master.destination
+            self._by_address[address] = destination = master.destination
+            sudo_prompts = self._logins.setdefault(destination, HostLogin()).sudo_prompts
+            TYPED_LOGINS[address] = TypedLogin((*_typed_ssh(destination), destination.name), sudo_prompts)
         if (user := master.destination.account.entry) is not None:
             ATTENDANCE.note("access.as-user", user=user.pw_name)
         self._authorize_sudo(master)
@@ -116,7 +125,7 @@ class Logins:
         for login in list(self._logins.values())[::-1]:
             if login.master is not None:
                 login.master.close()
-        for table in (self._logins, self._by_address, self._candidates):
+        for table in (self._logins, self._by_address, self._candidates, TYPED_LOGINS):
             table.clear()
 
     def _first_accepted(self, candidates: list[SshDestination], timeout_s: float) -> Master:
@@ -150,7 +159,9 @@ class Logins:
         login = self._logins.setdefault(destination, HostLogin())
         with login.mutex:
             if not login.is_checked:
-                login.wants_password = _run(master, LOGIN.call("sudo_wants_password"), timeout_s).code == 0
+                done = _run(master, LOGIN.call("sudo_wants_password"), timeout_s)
+                login.wants_password, login.sudo_error = done.code == 0, done.output.rpartition("\n")[2]
+                login.sudo_prompts = login.wants_password
                 login.is_checked = True
         return master
 
@@ -200,6 +211,7 @@ class Logins:
                     done = _run(master, LOGIN.call("test_sudo", sudo_password=password), LOGIN_S) if password else None
                     if done is None or done.code == 0:
                         login.wants_password, login.sudo_password = False, password
+                        login.sudo_error = "" if password else login.sudo_error
                         return
                     reason = describe_failure(done.code, "", done.errors.rpartition("\n")[2])
                     if not re.search(r"(?i)incorrect|try again|authentication failed", done.errors):
@@ -232,11 +244,18 @@ def _rank(error: LoginError | Interrupted) -> int:
     return 2 if refusal.has_changed_key else 1
 
 
+def _typed_sudo(destination: SshDestination) -> list[str]:
+    return ["sudo"] if destination.account != accounts()[-1] else []
+
+
+def _typed_ssh(destination: SshDestination) -> list[str]:
+    return [*_typed_sudo(destination), "ssh", *destination.options, *destination.overrides]
+
+
 def refusal_of(error: LoginError) -> Refusal | None:
     """None if the host has not responded. The test is for the shell of the operator who has typed this command."""
     destination = error.destination
-    sudo = ["sudo"] if destination.account != accounts()[-1] else []
-    ssh = [*sudo, "ssh", *destination.options]
+    sudo, ssh = _typed_sudo(destination), _typed_ssh(destination)
     if isinstance(error, SudoError):
         return Refusal(command_line(*ssh, "-t", destination.name, "sudo", "sh", "-c", ":"))
     if _CHANGED_KEY.search(error.reason) and not isinstance(error, JumpError):
@@ -252,18 +271,22 @@ def refusal_of(error: LoginError) -> Refusal | None:
 
 def refusal_in(address: str, reason: str) -> Refusal | None:
     """For an ssh that cannot share connections, or a connection that has broken."""
-    test = command_line("ssh", address, "true")
+    test = ssh_command(address, "true")
     if _CHANGED_KEY.search(reason):
         removal = command_line("ssh-keygen", "-R", address.rpartition("@")[2])
         return Refusal(f"{removal} && {test}", has_changed_key=True)
     return Refusal(test) if _NOT_LOST.search(reason) else None
 
 
+def sudo_error(address: str) -> str:
+    """Empty unless sudo is known to fail on the host."""
+    return login.sudo_error if (login := LOGINS.known(address)) else ""
+
+
 def sudo_refusal(address: str) -> Refusal:
     """For a host on which the ssh user has not become root."""
     login = LOGINS.known(address)
-    name = login.master.destination.name if login and login.master else address
-    test = command_line("ssh", name, "sudo", "-n", "sh", "-c", ":")
+    test = ssh_command(address, "sudo", "-n", "sh", "-c", ":")
     return Refusal(test, needs_terminal=login is not None and login.wants_password)
 
 

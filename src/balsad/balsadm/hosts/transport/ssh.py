@@ -6,14 +6,15 @@ A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becom
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.connection import Completed, Interrupted, Request
 from balsad.balsadm.hosts.transport.interface import (
@@ -26,11 +27,21 @@ from balsad.balsadm.hosts.transport.interface import (
     Transport,
     describe_failure,
 )
-from balsad.balsadm.hosts.transport.logins import CONNECT_TIMEOUT, LOGIN_S, LOGINS, refusal_in, refusal_of
+from balsad.balsadm.hosts.transport.logins import (
+    CONNECT_TIMEOUT,
+    LOGIN_S,
+    LOGINS,
+    refusal_in,
+    refusal_of,
+    sudo_error,
+    sudo_refusal,
+)
 from balsad.balsadm.hosts.transport.script import assign
 from balsad.balsadm.hosts.transport.ssh_master import KEEPALIVE, LoginError, Master
 
 _SSH_FAILED: Final = 255
+_SESSION_PAUSE_S: Final = 0.1
+_SESSION_PAUSE_S_MAX: Final = 5.0
 
 
 @contextmanager
@@ -59,17 +70,25 @@ class SshTransport(Transport):
         try:
             self._master = LOGINS.master(self.address, self._login_s)
         except LoginError as error:
-            if refusal := refusal_of(error):
-                ATTENDANCE.refusals[self.place] = error.reason.rstrip("."), refusal.test
-            raise HostUnreachable(self.place, self.member, error.reason).refused(refusal) from None
+            raise self._noted(
+                HostUnreachable(self.place, self.member, error.reason).refused(refusal_of(error))
+            ) from None
         except Interrupted as interrupted:
             if interrupted.is_late:
                 raise HostTimeout(self.place, self.member, f"no response within {self._login_s:g} s") from None
-            raise self.interruption(interrupted) from None
+            raise self._noted(self.interruption(interrupted)) from None
         except OSError as error:
             raise SshMissing("no-ssh", code=REFUSED, host=self.place, reason=str(error)) from error
-        ATTENDANCE.refusals.pop(self.place, None)
+        if reason := sudo_error(self.address):
+            ATTENDANCE.refusals[self.place] = reason, sudo_refusal(self.address)
+        else:
+            ATTENDANCE.refusals.pop(self.place, None)
         return self._master
+
+    def _noted(self, problem: HostUnreachable) -> HostUnreachable:
+        if problem.refusal is not None:
+            ATTENDANCE.refusals[self.place] = str(problem.facts["reason"]).rstrip("."), problem.refusal
+        return problem
 
     def command(self) -> list[str]:
         # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
@@ -91,13 +110,28 @@ class SshTransport(Transport):
         self.command()  # logs in, which may ask for the password
         if self._needs_root and (login := LOGINS.known(self.address)) and login.sudo_password:
             request = replace(request, script=f"{assign(sudo_password=login.sudo_password).text}\n{request.script}")
-        return super().call(request)
+        deadline, pause_s = time.monotonic() + request.timeout_s, _SESSION_PAUSE_S
+        while True:
+            try:
+                return super().call(request)
+            except Interrupted as interrupted:
+                # sshd's MaxSessions: another call must end first. Nothing has run, and no input was read.
+                is_busy = not interrupted.has_begun and "Session open refused" in interrupted.errors
+                if not is_busy or interrupted.is_late or ATTENDANCE.is_interrupted or time.monotonic() > deadline:
+                    raise
+            time.sleep(pause_s)
+            pause_s = min(2 * pause_s, _SESSION_PAUSE_S_MAX)
 
-    def interruption(self, interrupted: Interrupted) -> Problem:
+    def failure(self, completed: Completed) -> Problem:
+        if self._needs_root and "Permission denied" in completed.errors and (reason := sudo_error(self.address)):
+            completed = completed._replace(errors=f"{completed.errors}\n{reason}")
+        return super().failure(completed)
+
+    def interruption(self, interrupted: Interrupted) -> HostUnreachable:
         reason = describe_failure(interrupted.code, interrupted.output, interrupted.errors)
         if interrupted.has_begun or not 0 <= interrupted.code < _SSH_FAILED:
             return HostUnreachable(self.place, self.member, reason).refused(refusal_in(self.address, reason))
-        return LoginFailed(self.place, self.member, reason).refused(Refusal(command_line("ssh", self.address, "id")))
+        return LoginFailed(self.place, self.member, reason).refused(Refusal(ssh_command(self.address, "id")))
 
 
 def ssh_to(address: str) -> str:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 _CONFIG_S: Final = 30
 _INCLUDE_DEPTH_MAX: Final = 4
+_FOR_COMMANDS: Final = {"RemoteCommand": "none", "StdinNull": "no", "ForkAfterAuthentication": "no"}
 _DIRECTIVE: Final = re.compile(r"(?im)^[ \t]*(host|hostname|match|include)[ \t=]+([^#\n]*)")
 
 
@@ -87,6 +88,15 @@ class SshDestination:
         """Its name in known_hosts."""
         plain = self.hostname if self.port == "22" else f"[{self.hostname}]:{self.port}"
         return self.settings.get("hostkeyalias", plain)
+
+    @property
+    def overrides(self) -> list[str]:
+        """Against settings that keep a command from running. Only those in use: an old ssh rejects unknown ones."""
+        return [
+            f"-o{name}={value}"
+            for name, value in _FOR_COMMANDS.items()
+            if self.settings.get(name.lower(), value) != value
+        ]
 
     def command(self, *options: str) -> list[str]:
         """ssh uses the first value that an option is given."""

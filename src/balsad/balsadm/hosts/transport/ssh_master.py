@@ -32,6 +32,8 @@ _NOISE: Final = re.compile(
     r"(?m)^(Warning: Permanently added|Permission denied, please|stdio forwarding failed|.* by UNKNOWN port"
     r"|kex_exchange_identification: Connection closed).*"
 )
+_REJECTION: Final = re.compile(r"(?:\S+: )?Permission denied \(.*|Received disconnect from .*")
+"""It follows the host's banner, which is no part of the reason."""
 _POLL_S: Final = 0.005
 _CONTROL_S: Final = 10.0
 _LOG_BYTES: Final = 4096
@@ -87,6 +89,7 @@ class Master:
                 # The jump host's connection knows why it could not reach this host.
                 is_unreached = self._jump is not None and "Session open refused" in self.errors()
                 errors = self._jump.channel_error() if self._jump and is_unreached else ""
+                errors = errors or "\n".join(_REJECTION.findall(self.errors()))
                 reason = describe_failure(code, "", errors or _NOISE.sub("", self.errors()).strip() or self.errors())
                 raise LoginError(destination, reason, has_prompted=may_prompt)
             if time.monotonic() > deadline:
@@ -140,6 +143,7 @@ class Master:
 
     def _command(self, *options: str) -> list[str]:
         destination = self.destination
+        options = (*options, *destination.overrides)
         if self._jump is None:
             return destination.command(*options)
         # ProxyJump would log in to the jump host again for each host, and ignore BatchMode.

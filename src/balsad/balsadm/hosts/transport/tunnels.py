@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import is_loopback
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 
 if TYPE_CHECKING:
@@ -39,6 +40,8 @@ class SshTunnels:
         self._errors: dict[str, OSError | None] = {}
         """By host: the result of the last direct connection."""
         self._prepared: set[str] = set()
+        self._refusal: Problem | None = None
+        """It is final: without forwarding, members that serve would seem to be down."""
         self._tunnelled: set[str] = set()
         self._open_at: dict[Address, tuple[float, str]] = {}
 
@@ -60,9 +63,13 @@ class SshTunnels:
         """Log in now, because that takes longer than the timeout of a request, and may prompt. Raises Problem."""
         from balsad.balsadm.hosts.transport.machine import on_all
 
-        ports = {host: port for host, port in addresses if host and port and host not in self._prepared}
+        ports = {host: port for host, port in addresses if host and port}
+        pending = [(host, port) for host, port in ports.items() if host not in self._prepared or self._prohibits(host)]
         self._prepared.update(ports)
-        on_all(list(ports.items()), self._prepare)
+        if self._refusal is None:
+            on_all(pending, self._prepare)
+        if self._refusal is not None:
+            raise self._refusal
 
     def _prepare(self, address: Address) -> None:
         from balsad.balsadm.hosts.transport.ssh import SshTransport
@@ -72,10 +79,34 @@ class SshTunnels:
             return
         with suppress(Problem):  # the survey reports it
             SshTransport(name, "").log_in()
-        if (master := self._master_of(host)) is None or isinstance(self._errors[host], ConnectionRefusedError):
-            return
-        if not self._inside(master, address) and "prohibited" in master.channel_error():
-            raise Problem("no-forwarding", code=REFUSED, host=host, port=address[1])
+        if (master := self._master_of(host)) is not None and self._lacks_forwarding(master, address):
+            target = f"[{host}]:{address[1]}" if ":" in host else f"{host}:{address[1]}"
+            test = f"{ssh_command(name, '-W', target)} < /dev/null"
+            self._refusal = Problem("no-forwarding", code=REFUSED, host=host, port=address[1], command=test).suggest(
+                test
+            )
+
+    def _prohibits(self, host: str) -> bool:
+        return (master := self._master_of(host)) is not None and "prohibited" in master.channel_error()
+
+    def _lacks_forwarding(self, master: Master, address: Address) -> bool:
+        """A stopped member needs none. So if the host refuses direct connections, its shell tests the port."""
+        from balsad.balsadm.hosts.transport.machine import Machine
+
+        host, port = address
+        if self._errors[host] is None:
+            return False
+        # The errors of a master that the operator has opened are unknown.
+        if (self._inside(master, address) or master.channel_error()) and not self._prohibits(host):
+            return False
+        is_needed = self._prohibits(host) and not isinstance(self._errors[host], ConnectionRefusedError)
+        url = f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+        with suppress(Problem):  # the survey reports it
+            is_needed = is_needed or Machine(self._ssh_name(host), "", as_root=False).can_connect(url)
+        # The member may just have started.
+        return (
+            is_needed and not self._connects(address) and (self._prohibits(host) or not self._inside(master, address))
+        )
 
     def route(self, host: str, port: int) -> Address | str:
         """The address itself, or the path of a socket. Raises OSError."""

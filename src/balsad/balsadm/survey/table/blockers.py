@@ -42,6 +42,13 @@ from balsad.balsadm.survey.table.situation import (
 )
 
 
+def refused_access(case: Case) -> Iterator[Situation]:
+    facts = case.facts
+    if (refusal := facts.refused_access) is not None:
+        situation_id = SituationId.CHANGED_KEY if refusal.has_changed_key else SituationId.NO_ACCESS
+        yield Situation(situation_id, tuple(facts.endpoints), refusal.test)
+
+
 def stopped_bystanders(case: Case) -> Iterator[Situation]:
     """An interrupted operation needs a quorum, and does not start members that it has not changed."""
     repair = case.facts.repair
@@ -64,6 +71,10 @@ def open_operation(case: Case) -> Iterator[Situation]:
         yield Situation(SituationId.OPERATION_RUNNING, command="balsadm status --watch")
     elif case.answers.gone:  # it cannot finish without those hosts
         yield repaired_by(Abandon(), SituationId.INTERRUPTED)
+    elif case.facts.refused_access is not None:
+        yield from refused_access(case)
+    elif refused := _needed_but_refused(case, case.facts.repair.changed_members):
+        yield Situation(SituationId.NO_ACCESS, names_of(refused), refused[0].host.command)
     elif lost := [member for member in case.lost if member.host.host]:
         situation = repaired_by(Resume(), SituationId.INTERRUPTED_ABSENT, *names_of(lost))
         yield replace(situation, otherwise=recover_with(*gone_flag(lost)))
@@ -71,10 +82,16 @@ def open_operation(case: Case) -> Iterator[Situation]:
         yield replace(repaired_by(Resume(), SituationId.INTERRUPTED), otherwise=Abandon().line)
 
 
+def _needed_but_refused(case: Case, changed: frozenset[str] | None) -> list[MemberFacts]:
+    """An operation may not need the hosts of members that it leaves alone."""
+    refused = [member for member in case.facts.members if member.host.is_refused]
+    return [member for member in refused if changed is None or member.name in changed]
+
+
 def not_found(case: Case) -> Iterator[Situation]:
     if reason := case.facts.local_obstacle:
         yield Situation(SituationId.NOT_STARTABLE, facts={"reason": reason})
-    else:
+    elif case.facts.refused_access is None:
         yield Situation(SituationId.NOT_FOUND)
 
 
@@ -199,7 +216,9 @@ def blocked(case: Case) -> Iterator[Situation]:
         assert member.host.obstacle is not None
         kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
     for commands in kinds.values():
-        ordered = sorted(dict.fromkeys(filter(None, commands.values())), key=lambda line: line.startswith("ssh "))
+        ordered = sorted(
+            dict.fromkeys(filter(None, commands.values())), key=lambda line: line.startswith(("ssh ", "sudo ssh "))
+        )
         yield Situation(id=SituationId.BLOCKED, members=tuple(commands), command="; ".join(ordered), otherwise=RECOVER)
 
 

@@ -28,9 +28,12 @@ run_with_password() {
 
 test_sudo() { printf '%s\n' "$sudo_password" | LC_ALL=C sudo -S -k -p '' sh -c :; }
 
+# Prints why sudo fails.
 # sudo also asks a user who may not use it. Only -v says so without a password.
 sudo_wants_password() {
     if [ "$(id -u)" = 0 ]; then return 1; fi
-    case $(LC_ALL=C sudo -n sh -c : 2>&1) in *'is required'*) ;; *) return 1 ;; esac
+    if refusal=$(LC_ALL=C sudo -n sh -c : 2>&1); then return 1; fi
+    printf '%s\n' "$refusal"
+    case $refusal in *'is required'*) ;; *) return 1 ;; esac
     case $(LC_ALL=C sudo -n -v 2>&1) in *'may not run'*) return 1 ;; esac
 }
