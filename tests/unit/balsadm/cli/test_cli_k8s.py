@@ -333,7 +333,7 @@ def test_objects_deleted_by_other_clients_are_restored(member: Member) -> None:
         return revision
 
     revision = member.call(lose)
-    assert k8s(member, "undo", "namespace", "harbour").code == 2
+    assert k8s(member, "undo", "namespace", "never-deleted").code == 2
     output = k8s(member, "undo", "namespace", "harbour", "--at", revision, "--yes", "-w", "json").json
 
     changed = "/registry/services/specs/harbour/lantern"
