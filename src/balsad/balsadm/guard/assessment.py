@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
-from typing import Final
+from typing import Any, Final
 
 from balsad.balsadm.backup.timelines.health import stored_revision
+from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -21,7 +22,7 @@ from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decisio
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.invocation.context import Context, SilentContext, may_lose_writes
-from balsad.balsadm.invocation.subcommand import CONNECTION, error_texts, finding_text, run_balsadm
+from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.survey.cluster_client import connect
@@ -142,11 +143,17 @@ def _objection_of_recover(context: Context, name: str) -> str:
     if step is not None and step["command"] != command_line("balsadm", "recover", "member", name):
         return context.text("guard.other-repair", command=step["command"])
     if output["code"]:
-        return " ".join(error_texts(context, output)) or "-"
+        return _without_commands(context, output)
     if step is None:
         plan = output["result"].get("plan")
         return context.text("guard.other-repair", command="; ".join(plan)) if plan else context.text("recover.nothing")
     return context.text("guard.may-lose-writes", member=name) if may_lose_writes(step["result"]) else ""
+
+
+def _without_commands(context: Context, output: Mapping[str, Any]) -> str:
+    """The errors of `recover`. Its last finding repeats the way out, and the alert has a command of its own."""
+    errors = (item for item in output["findings"] if item["severity"] == "error" and item["id"] != "needs-operator")
+    return " ".join(without_advice(finding_text(context, finding)) for finding in errors) or "-"
 
 
 def _keys_differ(context: Context, name: str) -> str:
