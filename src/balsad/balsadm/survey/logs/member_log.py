@@ -7,17 +7,18 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_log
-from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.supervisors.interface import MemberState
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_repeated_stop
 from balsad.balsadm.texts import Note, Texts
+
+if TYPE_CHECKING:
+    from balsad.balsadm.hosts.supervisors.interface import MemberState
 
 _LOG_LINES: Final = 300
 """The stack traces of a Go panic follow its message."""
@@ -77,6 +78,8 @@ def say_diagnoses(output: Output, diagnoses: Sequence[MemberDiagnosis], *, has_w
 
 def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
     """Changes nothing. It raises no Problem, which would hide the failure that it is to explain."""
+    from balsad.balsadm.hosts.detection import supervisor_of  # late, because `status` imports this module
+
     diagnosis = MemberDiagnosis(member=host.name, host=host.place)
     try:
         supervisor = supervisor_of(host)
