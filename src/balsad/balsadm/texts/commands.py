@@ -26,7 +26,14 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
         (
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
             *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
-            *("kubernetes-failed", "no-statefulset", "pod-not-stopped", "helper-pending", "node-lost"),
+            *(
+                "kubernetes-failed",
+                "no-statefulset",
+                "pod-not-stopped",
+                "helper-pending",
+                "node-lost",
+                "pods-not-added",
+            ),
             *("pods-owned-by-operator", "pods-owned-by-manifest", "installer-owns", "disk-not-mounted"),
         ),
         ("{command}",),
