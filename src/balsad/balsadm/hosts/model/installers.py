@@ -230,9 +230,9 @@ def refuse_owned(
     if installer is Installer.K0S:
         if task is Task.RECOVER_QUORUM:  # k0s has no reset
             facts["export"] = command_line("balsadm", "restore", service.data_dir, "--to-file", SNAPSHOT_PATH)
-        identity = command_line("--name", member, "--members", f"{member}={names.peer_url or 'PEER-URL'}")
+        facts |= {"name": quote(member), "peers": quote(f"{member}={names.peer_url or 'PEER-URL'}")}
         kind = task if task is Task.REPLACE_MEMBER else Task.RESTORE
-        raise Problem(f"k0s-{kind}", code=REFUSED, identity=identity, **facts)
+        raise Problem(f"k0s-{kind}", code=REFUSED, **facts)
     facts["url"] = f"https://{f'[{first}]' if ':' in first else first or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
     # With S3 settings, the path would name an object in the bucket.
     source = (f"--cluster-reset-restore-path={SNAPSHOT_PATH}", "--etcd-s3=false") if task is Task.RESTORE else ()
