@@ -118,6 +118,7 @@ def serving(who: Program, folder: Path) -> Iterator[tuple[int, int, Member]]:
             member.logs,
             interval_s=0.1,
         )
+        wait_until(lambda: b'"etcdcluster":"3.' in say(plain.number, GET, True)[0], "the cluster version is decided")
         yield plain.number, secure.number, member
     plain.release()
     secure.release()
