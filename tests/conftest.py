@@ -108,4 +108,5 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = spread_slow_tests(items, getattr(config, "workerinput", {}).get("workercount", 1))
     for item in items:
         if reason := tiers.skip_reason(item):
-            item.add_marker(pytest.mark.skip(reason=reason))
+            # pytest reports the first `skipif` that applies, and a test of another tier may lack its prerequisites.
+            item.add_marker(pytest.mark.skipif(True, reason=reason), append=False)
