@@ -11,6 +11,7 @@ from functools import cached_property
 from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
@@ -234,9 +235,9 @@ class ClusterSession:
         missing = (
             old for record in self.recorded[-1:] for old in record.members if peer_urls.isdisjoint(old.peer_urls)
         )
-        left = {url.rpartition("://")[2] for member in missing for url in member.client_urls}
+        left = {address_of(url) for member in missing for url in member.client_urls}
         endpoints = self.connection.cluster.endpoints if self.connection.cluster else ()
-        return bool(self.recorded_id) or left.isdisjoint(url.rpartition("://")[2] for url in endpoints)
+        return bool(self.recorded_id) or left.isdisjoint(address_of(url) for url in endpoints)
 
     def check_cluster(self, found: str = "") -> None:
         """Compare the cluster's id with the recorded one: addresses may belong to another by now. Raises Problem."""

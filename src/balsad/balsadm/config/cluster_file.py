@@ -21,6 +21,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.files import PUBLIC_FILE, is_read_only, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, reason, unknown
 from balsad.balsadm.base.redaction import MASK, redact_all
@@ -69,15 +70,9 @@ class ClusterFile:
 
     def by_endpoints(self, endpoints: list[str]) -> KnownCluster | None:
         """The only cluster to which all these endpoints belong."""
-        wanted = {_address(endpoint) for endpoint in endpoints}
-        matches = [
-            cluster for cluster in self.clusters.values() if wanted <= {_address(known) for known in cluster.endpoints}
-        ]
+        wanted = {address_of(endpoint) for endpoint in endpoints}
+        matches = [cluster for cluster in self.clusters.values() if wanted <= set(map(address_of, cluster.endpoints))]
         return matches[0] if wanted and len(matches) == 1 else None
-
-
-def _address(endpoint: str) -> str:
-    return endpoint.rpartition("://")[2].rstrip("/")
 
 
 def paths(environ: Mapping[str, str]) -> list[str]:

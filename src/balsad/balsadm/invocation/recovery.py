@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from balsad.balsadm.backup.access import require_backup_access
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
@@ -163,8 +164,8 @@ class Recovery:
             if member.name in self.answers.gone and member.host.access is HostAccess.BLANK
         }
         for member in (member for member in report.facts.members if member.name in blank):
-            user = "".join(blank[member.name].rpartition("@")[:2])
-            blank[member.name] = user + member.peer_urls[0].rpartition("//")[2].rpartition(":")[0].strip("[]")
+            host = member.peer_urls[0].rpartition("//")[2].rpartition(":")[0].strip("[]")
+            blank[member.name] = SshAddress.parse(blank[member.name]).with_host(host)
         self.answers = replace(self.answers, addresses={**blank, **self.answers.addresses})
 
     def _forget_answers(self, situation: Situation) -> None:
@@ -240,7 +241,7 @@ class Recovery:
         members, addresses = report.facts.members, self.answers.addresses
         urls = [url for member in members for url in member.client_urls[:1] if member.name not in self.answers.gone]
         urls += [
-            with_host(url, addresses[member.name].rpartition("@")[2])
+            with_host(url, SshAddress.parse(addresses[member.name]).host)
             for member in members
             for url in member.client_urls[:1]
             if member.name in addresses and member.name not in self.answers.gone

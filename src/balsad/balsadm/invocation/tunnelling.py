@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 
@@ -26,7 +27,7 @@ def _configured_names(connection: Connection) -> dict[str, str]:
     if (cluster := connection.cluster) is None:
         return {}
     by_member = {name: host["ssh"] for name, host in cluster.settings.get("hosts", {}).items() if "ssh" in host}
-    names = {ssh.rpartition("@")[2]: ssh for ssh in by_member.values()}
+    names = {SshAddress.parse(ssh).host: ssh for ssh in by_member.values()}
     for record in read_notes(notes_path(cluster.path), cluster.name)[-1:] if by_member else ():
         for member in record.members:
             names |= {host: by_member.get(member.name, host) for host in map(hostname_of, member.client_urls)}

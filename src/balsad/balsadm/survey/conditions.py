@@ -8,6 +8,7 @@ from enum import Enum, auto
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.evidence import DataState, HostAccess
 from balsad.balsadm.survey.facts import Facts, MemberFacts
@@ -77,7 +78,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
 
 
 def has_new_address(member: MemberFacts, answers: Answers) -> bool:
-    address = answers.addresses.get(member.name, "").rpartition("@")[2]
+    address = SshAddress.parse(answers.addresses.get(member.name, "")).host
     is_other = bool(address) and all(urlsplit(url).hostname != address for url in member.peer_urls)
     return is_other and member.host.access is HostAccess.EXAMINED and member.name not in answers.gone
 

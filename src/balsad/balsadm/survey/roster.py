@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster import routes
@@ -159,8 +160,8 @@ class _Search:
 
     def _ask(self, urls: Iterable[str]) -> bool:
         """Returns False if all were asked before."""
-        new = [url for url in urls if _address(url) not in self.asked]
-        self.asked.update(map(_address, new))
+        new = [url for url in urls if address_of(url) not in self.asked]
+        self.asked.update(map(address_of, new))
         if new:
             self.responses += self.cluster.memberships(new)
         return bool(new)
@@ -179,7 +180,7 @@ class _Search:
         found = {member.name for member in known} | {data.host.name for data in self.data if data.is_exact}
         for leads in (
             known,
-            [KnownMember(name=url, peer_urls=(f"//{_address(url)}",), client_urls=(url,)) for url in endpoints],
+            [KnownMember(name=url, peer_urls=(f"//{address_of(url)}",), client_urls=(url,)) for url in endpoints],
             [KnownMember(name=name) for name in self.host_names if name not in found],
             [] if known else [member for member in self.configured if not member.client_urls],
         ):
@@ -384,12 +385,8 @@ class _Search:
         return Membership()
 
 
-def _address(url: str) -> str:
-    return url.rpartition("://")[2].rstrip("/")
-
-
 def _has_endpoint(member: KnownMember, endpoint: str) -> bool:
-    return _address(endpoint) in map(_address, member.client_urls)
+    return address_of(endpoint) in map(address_of, member.client_urls)
 
 
 def _is_same_place(first: KnownMember, second: KnownMember) -> bool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from balsad.balsadm.backup.policy import public_policy
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.files import PUBLIC_FILE
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line, quote
@@ -73,8 +74,8 @@ def _endpoints(cluster: KnownCluster, memberships: Sequence[Membership]) -> list
     """The configured ones, unless some were those of members that have left."""
     current = [url for member in memberships[-1].members for url in member.client_urls]
     former = {url for old in memberships for member in old.members for url in member.client_urls} - set(current)
-    addresses = {url.rpartition("://")[2] for url in former}
-    has_left = any(endpoint.rpartition("://")[2] in addresses for endpoint in cluster.endpoints)
+    addresses = {address_of(url) for url in former}
+    has_left = any(address_of(endpoint) in addresses for endpoint in cluster.endpoints)
     return sorted(current) if has_left else cluster.endpoints
 
 

@@ -9,6 +9,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from balsad.balsadm.base.addresses import address_of
+
 
 class Reason(StrEnum):
     """Why a timeline was started."""
@@ -110,7 +112,7 @@ def addresses_of(urls: Iterable[str]) -> tuple[str, ...]:
     """Client URLs in a form that can be compared between hosts: a loopback address includes this host's name."""
     addresses = set()
     for url in urls:
-        address = url.rpartition("://")[2].rstrip("/").lower().replace("localhost:", "127.0.0.1:")
+        address = address_of(url).lower().replace("localhost:", "127.0.0.1:")
         if url.startswith("unix") or address.startswith(("127.", "0.0.0.0:", "[::1]:", "[::]:")):
             address = f"{socket.gethostname()}/{address}"
         addresses.add(address)

@@ -23,7 +23,7 @@ from balsad.balsadm.doctor.hosts import ignored_flags
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
-from balsad.balsadm.operations.membership.addresses import parse_destination
+from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.model import DataCopy
@@ -56,7 +56,7 @@ def _parse_answers(context: Context) -> Answers:
         name, equals, destination = entry.partition("=")
         if not name or not equals or destination == "ADDRESS":
             raise Problem("address-flag", code=USAGE, text=entry)
-        addresses[name] = "".join(destination.rpartition("@")[:2]) + parse_destination(destination)[1]
+        addresses[name] = normalize_destination(destination)
     return Answers(gone=frozenset(context.flags.texts("gone")), addresses=addresses, source=context.flag("from"))
 
 
@@ -134,7 +134,7 @@ class _Terminal:
 
     def _read_addresses(self, text_id: str, names: Sequence[str]) -> dict[str, str]:
         typed = {name: text for name in names if (text := self._read(text_id, member=name))}
-        return {name: "".join(text.rpartition("@")[:2]) + parse_destination(text)[1] for name, text in typed.items()}
+        return {name: normalize_destination(text) for name, text in typed.items()}
 
     def _is_yes(self, text_id: str, **facts: object) -> bool:
         return self._read(text_id, **facts).lower() in ("y", "yes")

@@ -17,6 +17,7 @@ from contextlib import closing, nullcontext
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin, ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
@@ -273,7 +274,7 @@ def refusal_in(address: str, reason: str) -> Refusal | None:
     """For an ssh that cannot share connections, or a connection that has broken."""
     test = ssh_command(address, "true")
     if _CHANGED_KEY.search(reason):
-        removal = command_line("ssh-keygen", "-R", address.rpartition("@")[2])
+        removal = command_line("ssh-keygen", "-R", SshAddress.parse(address).host)
         return Refusal(f"{removal} && {test}", has_changed_key=True)
     return Refusal(test) if _NOT_LOST.search(reason) else None
 

@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
+from balsad.balsadm.base.addresses import SshAddress
+
 _CONFIG_S: Final = 30
 _INCLUDE_DEPTH_MAX: Final = 4
 _FOR_COMMANDS: Final = {"RemoteCommand": "none", "StdinNull": "no", "ForkAfterAuthentication": "no"}
@@ -141,17 +143,17 @@ def resolve(account: Account, name: str, options: Sequence[str] = ()) -> SshDest
 
 def aliases_of(account: Account, address: str) -> list[SshDestination]:
     """The entries of ~/.ssh/config whose HostName is this address. ssh itself applies them only to their alias."""
-    user, at, host = address.rpartition("@")
+    ssh = SshAddress.parse(address)
     names, block = [], list[str]()
     for keyword, words in _directives(f"{account.home}/.ssh", "config", 0):
         if keyword != "hostname":
             block = [word for word in words if keyword == "host" and not re.search(r"[*?!]", word)]
-            if host in block:
+            if ssh.host in block:
                 return []
-        elif [word.lower() for word in words] == [host.lower()]:
+        elif [word.lower() for word in words] == [ssh.host.lower()]:
             names += block[:1]
-    resolved = (resolve(account, user + at + name) for name in names)
-    return list(dict.fromkeys(alias for alias in resolved if alias and alias.hostname == host.lower()))
+    resolved = (resolve(account, ssh.with_host(name)) for name in names)
+    return list(dict.fromkeys(alias for alias in resolved if alias and alias.hostname == ssh.host.lower()))
 
 
 def _directives(directory: str, pattern: str, depth: int) -> Iterator[tuple[str, list[str]]]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts import network
 from balsad.balsadm.hosts.transport.machine import Machine
@@ -32,9 +33,15 @@ def parse_address(text: str) -> str:
 
 def parse_destination(text: str) -> tuple[str, str]:
     """The ssh destination (empty for this machine) and the address in `[USER@]HOST`. Raises Problem."""
-    user, _, host = text.rpartition("@")
+    user, host = SshAddress.parse(text)
     address = parse_address(host)
     return f"{user}@{address}" if user else ssh_to(address), address
+
+
+def normalize_destination(text: str) -> str:
+    """`[USER@]HOST` with the host as `parse_address` returns it. Raises Problem."""
+    ssh = SshAddress.parse(text)
+    return ssh.with_host(parse_address(ssh.host))
 
 
 def parse_member_name(text: str) -> str:

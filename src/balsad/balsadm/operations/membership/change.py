@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.config import cluster_file as config
@@ -26,7 +27,7 @@ def require_unused(members: Sequence[MemberStatus], name: str, peer_urls: Sequen
     """Refuse peer URLs that one of these members has."""
     for url in peer_urls:
         for member in members:
-            if url.partition("://")[2] in (own.partition("://")[2] for own in member.member.peerURLs):
+            if address_of(url) in (address_of(own) for own in member.member.peerURLs):
                 raise Problem("address-of-another", code=REFUSED, name=name, url=url, other=member.name)
 
 
@@ -95,8 +96,8 @@ class MembershipChange(RollingOperation[P]):
         known = self.runtime.session.connection.cluster
         if known is None:
             return
-        addresses = {url.rpartition("://")[2] for url in old}
-        kept = [url for url in known.endpoints if url.rpartition("://")[2] not in addresses]
+        addresses = {address_of(url) for url in old}
+        kept = [url for url in known.endpoints if address_of(url) not in addresses]
         changes: dict[str, Any] = {"endpoints": list(dict.fromkeys([*kept, *new])) or list(self.endpoints)}
         hosts: Mapping[str, Any] = known.settings.get("hosts", {})
         if keys:
@@ -115,5 +116,5 @@ class MembershipChange(RollingOperation[P]):
     def is_listed_endpoint(self, urls: Sequence[str]) -> bool:
         """Whether the cluster file names one of these URLs, rather than a load balancer or a tunnel."""
         known = self.runtime.session.connection.cluster
-        listed = {url.rpartition("://")[2] for url in known.endpoints} if known else set()
-        return any(url.rpartition("://")[2] in listed for url in urls)
+        listed = {address_of(url) for url in known.endpoints} if known else set()
+        return any(address_of(url) in listed for url in urls)

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -144,8 +145,8 @@ def _require_movable(member: MemberStatus, others: Sequence[MemberStatus]) -> No
 def _inspect_moved(session: ClusterSession, member: MemberStatus, address: str) -> tuple[Installation, str]:
     """The member's host, reached at the new address, and its new `ssh` setting. Raises Problem."""
     settings = session.connection.host_settings(member.name)
-    user, at, destination = settings.get("ssh", "").rpartition("@")
-    new_ssh = f"{user}{at}{address}" if destination == addresses.host_of(member.member.peerURLs[0]) else ""
+    old_ssh = SshAddress.parse(settings.get("ssh", ""))
+    new_ssh = old_ssh.with_host(address) if old_ssh.host == addresses.host_of(member.member.peerURLs[0]) else ""
     if member.is_healthy:
         # Ask the old address first, so that a mistyped address is never contacted.
         old = configured_host(member.name, member.member.peerURLs, settings)

@@ -20,6 +20,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -57,7 +58,7 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
     rest = [other for other in others if other.member.name or peer_url not in other.member.peerURLs]
     for other in rest:
         # The repair would stop that member's etcd and mistake it for the new member.
-        if peer_url.partition("://")[2] in (url.partition("://")[2] for url in other.member.peerURLs):
+        if address_of(peer_url) in (address_of(url) for url in other.member.peerURLs):
             raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
     gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
     gate.refuse_finalizing(seen, others, member.name)

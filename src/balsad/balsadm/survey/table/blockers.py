@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.conditions import Condition, has_new_address
@@ -142,7 +143,7 @@ def _new_members(case: Case) -> RecoverQuorum:
     entries = []
     for member in case.facts.members:
         for url in member.peer_urls[:1] if not member.is_zombie else ():
-            parts, host = urlsplit(url), case.answers.addresses.get(member.name, "").rpartition("@")[2]
+            parts, host = urlsplit(url), SshAddress.parse(case.answers.addresses.get(member.name, "")).host
             if host and member.name not in case.answers.gone:
                 url = f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{parts.port}"
             entries.append(f"{member.name}={url}")
