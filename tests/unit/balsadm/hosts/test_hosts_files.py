@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import shutil
+import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -11,9 +14,10 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.files import apply_change, undo_change
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.file_change import FileChange
-from balsad.balsadm.hosts.model.installers import Installer, Task, recognize, refuse_owned
+from balsad.balsadm.hosts.model.installers import DEFAULT_SERVICES, Installer, Task, recognize, refuse_owned
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.texts import Texts
+from tests.kit.certs.pki import Pki, days_left, key_pem
 
 HERE = Machine("", "etcd01")
 
@@ -77,6 +81,24 @@ def test_an_installer_that_owns_its_files_gets_its_own_command() -> None:
         refuse_owned(Installer.K3S, "a", Task.RENEW, "host")
     assert raised.value.code == REFUSED
     assert "k3s certificate rotate" in str(raised.value.facts["command"])
+
+
+@pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
+def test_the_renewed_ca_of_one_k0s_controller_trusts_the_others(tmp_path: Path) -> None:
+    pki, directory = Pki(), tmp_path / "pki/etcd"
+    directory.mkdir(parents=True)
+    files = {"ca.crt": pki.ca(days=-1), "ca.key": key_pem(pki.key), "peer.crt": pki.leaf("other", pki.new_key())}
+    for name, text in files.items():
+        (directory / name).write_text(text)
+    service = replace(DEFAULT_SERVICES[Installer.K0S], root=str(tmp_path))
+    with pytest.raises(Problem) as raised:
+        refuse_owned(Installer.K0S, "a", Task.RENEW_CA, "host", service=service)
+    renewal = str(raised.value.facts["command"]).partition(" && systemctl")[0]
+    assert str(directory) in renewal
+
+    subprocess.run(f"{renewal} && openssl verify -CAfile ca.crt peer.crt", shell=True, check=True)
+
+    assert days_left((directory / "ca.crt").read_text()) > 3000
 
 
 @pytest.mark.parametrize("language", ["en", "zh"])

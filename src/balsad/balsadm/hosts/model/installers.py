@@ -76,7 +76,12 @@ _COMMANDS: Final = {
         Task.RESTART: "systemctl restart k0scontroller",
         Task.UPGRADE: "k0s stop && curl -sSLf https://get.k0s.sh | K0S_VERSION=VERSION sh && k0s start",
         Task.RENEW: "systemctl restart k0scontroller",
-        Task.RENEW_CA: "k0s stop && cp NEW-CA/ca.crt NEW-CA/ca.key /var/lib/k0s/pki/etcd/ && k0s start",
+        # k0s never renews a CA, but issues the other certificates at each start. With the same key, the controllers
+        # keep trusting each other. Source: k0s certificate.Manager.
+        Task.RENEW_CA: (
+            "cd /var/lib/k0s/pki/etcd && openssl x509 -in ca.crt -signkey ca.key -days 3650 -out ca.crt.new"
+            " && cp -p ca.crt ca.crt.old && cp ca.crt.new ca.crt && systemctl restart k0scontroller"
+        ),
         Task.ADD_MEMBER: "k0s install controller --token-file FILE && k0s start",
         Task.REMOVE_MEMBER: "k0s etcd leave --peer-address NODE",
         Task.MOVE_MEMBER: "k0s etcd leave --peer-address NODE; k0s install controller --token-file FILE && k0s start",
@@ -210,6 +215,7 @@ def refuse_owned(
         command = own_command(installer, task).replace("NODE", "NODE" if task is Task.ADD_MEMBER else node)
         if service is not None:
             command = re.sub(r"(systemctl \w+) \S+", lambda match: f"{match[1]} {quote(service.unit)}", command)
+            command = command.replace(DEFAULT_SERVICES[installer].root, quote(service.root))
         raise Problem("installer-owns", code=REFUSED, command=command, **facts)
     names = names or ClusterNames()
     # Any host can restore a snapshot.
