@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 from itertools import islice
 from typing import Any, Final
 
@@ -31,14 +32,18 @@ from balsad.client.messages import DeleteRangeRequest, KeyValue, PutRequest
 _TRIES: Final = 20
 """Number of tries for objects whose status is written at the same time."""
 NAMESPACE: Final = "Namespace"
-NAMESPACES: Final = "namespaces"
-_HOLDERS: Final = {
-    NAMESPACES: NAMESPACE,
-    "apiextensions.k8s.io/customresourcedefinitions": "CustomResourceDefinition",
-}
-"""Kinds whose objects have others below them, by their directory."""
 _CLEANUP: Final = "customresourcecleanup.apiextensions.k8s.io"
 """Kubernetes itself removes this finalizer from a definition that has no objects left."""
+
+
+class ParentKind(StrEnum):
+    """A kind whose objects take others with them when they are deleted. The value is its directory."""
+
+    NAMESPACE = "namespaces"
+    DEFINITION = "apiextensions.k8s.io/customresourcedefinitions"
+
+
+_KIND_NAMES: Final = {ParentKind.NAMESPACE: NAMESPACE, ParentKind.DEFINITION: "CustomResourceDefinition"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,8 +51,7 @@ class Chosen:
     """The named object and everything that is deleted with it; a namespace comes after its contents."""
 
     about: Object
-    directory: str
-    """A directory of `_HOLDERS`, or "" for an object with nothing below it."""
+    parent_kind: ParentKind | None
     inside: Sequence[Object]
     state: State
 
@@ -99,14 +103,9 @@ def survey_objects(session: ClusterSession, chosen: Chosen, finalizers_only: boo
     return survey
 
 
-def holder_of(kind: str) -> str:
-    """The directory of a kind whose objects have others below them, else ""."""
-    return next((directory for directory, holder in _HOLDERS.items() if is_kind(kind, holder, directory)), "")
-
-
-def kind_to_read(kind: str) -> str:
-    """The kind that has to be read to find an object with what is below it: "" means all, as for a namespace."""
-    return "" if holder_of(kind) == NAMESPACES else kind
+def find_parent_kind(kind: str) -> ParentKind | None:
+    """`kind` is any name that kubectl accepts."""
+    return next((parent for parent, name in _KIND_NAMES.items() if is_kind(kind, name, parent)), None)
 
 
 def write_objects(

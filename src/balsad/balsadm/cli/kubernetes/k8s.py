@@ -17,6 +17,7 @@ from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.state import common_start
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
+from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.client.messages import KeyValue
 
 _NAMESPACE = "default"
@@ -118,10 +119,13 @@ def needs(prefix: bytes, *, writes: bool = False, to_find: str = "") -> Iterator
 
 
 @contextmanager
-def needs_kind(context: Context, kind: str) -> Iterator[bytes]:
-    """The prefix to read for a kind, or for all kinds if none is given. It is reported if the user may not read it."""
+def needs_kind(context: Context, kind: str, *, with_contents: bool = False) -> Iterator[bytes]:
+    """The prefix to read for a kind, or for all kinds if none is given. It is reported if the user may not read it.
+
+    `with_contents` includes the contents of a namespace, which can be of any kind.
+    """
     root, to_find = root_of(context), ""
-    if not kind:
+    if not kind or (with_contents and find_parent_kind(kind) is ParentKind.NAMESPACE):
         about = below(root)
     elif directory := likely_directory(kind):
         about = below(root, directory, context.flags.text("namespace"))
@@ -138,10 +142,10 @@ def common_directory(keys: Sequence[bytes]) -> bytes:
 
 
 @contextmanager
-def opened(context: Context, when: str, kind: str) -> Iterator[State]:
+def opened(context: Context, when: str, kind: str, *, with_contents: bool = False) -> Iterator[State]:
     """The state that `when` means, to look for a kind in it."""
     with ExitStack() as files:
-        with needs_kind(context, kind) as about:
+        with needs_kind(context, kind, with_contents=with_contents) as about:
             state = files.enter_context(open_state(context.sources, when, about))
         yield state
 

@@ -38,13 +38,12 @@ from balsad.balsadm.history.rollback import CALL_S
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.k8s_objects import (
     NAMESPACE,
-    NAMESPACES,
     Chosen,
     ObjectCensus,
+    ParentKind,
     deletion_obstacles,
+    find_parent_kind,
     free_request,
-    holder_of,
-    kind_to_read,
     load_pages,
     read_metadata,
     scan_pages,
@@ -72,7 +71,7 @@ def delete(context: Context) -> None:
 
 
 def _delete_named(context: Context) -> None:
-    with needs_kind(context, kind_to_read(named(context)[0])) as about:
+    with needs_kind(context, named(context)[0], with_contents=True) as about:
         state = context.session.call(LiveState.at(context.session.client, about))
     chosen, finalizers_only = choose(context, state), context.flags.on("finalizers-only")
     own = context.session.call(state.load([chosen.about.key])).get(chosen.about.key)
@@ -81,14 +80,14 @@ def _delete_named(context: Context) -> None:
     if finalizers_only and survey.unreadable_count:
         context.output.find("closed-values", severity="info", count=survey.unreadable_count)
     if not survey.touched:
-        is_terminating = chosen.directory and "deletionTimestamp" in read_metadata(own)
+        is_terminating = chosen.parent_kind and "deletionTimestamp" in read_metadata(own)
         context.output.say("k8s.own-finalizer" if is_terminating else "k8s.no-finalizers")
         return
     _confirm(context, len(survey.touched), survey.deleted_count)
     itself, inside = split_contents(survey.touched, shown(chosen.about.key))
     with needs(common_directory(survey.touched), writes=True):
         _copy_and_write(context, load_pages(context.session, state, inside, itself), state.revision, chosen.about.key)
-    if not finalizers_only and chosen.directory:
+    if not finalizers_only and chosen.parent_kind:
         _report_new_objects(context, chosen)
 
 
@@ -98,7 +97,7 @@ def _delete_kind(context: Context, kind: str) -> None:
     refuse_empty(context, "namespace")
     if not kind.strip():
         raise Problem("k8s-empty", code=USAGE)
-    if holder_of(kind) or context.flags.on("finalizers-only"):
+    if find_parent_kind(kind) or context.flags.on("finalizers-only"):
         raise Problem("k8s-all-unsupported", code=USAGE)
     with needs_kind(context, kind) as about:
         revision = session.call(LiveState.at(session.client, about)).revision
@@ -195,25 +194,25 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
 
 def choose(context: Context, state: State) -> Chosen:
     kind, name = named(context)
-    directory = holder_of(kind)
-    inside = _inside(context, state, directory, name)
+    parent_kind = find_parent_kind(kind)
+    inside = _inside(context, state, parent_kind, name)
     try:
         about = find(context, state, kind, name)[0]
     except Problem as problem:
-        if problem.id != "k8s-no-object" or not inside or directory != NAMESPACES:
+        if problem.id != "k8s-no-object" or not inside or parent_kind is not ParentKind.NAMESPACE:
             raise
         # Objects may outlive their namespace if a controller created them during its deletion.
-        about = Object(f"{root_of(context)}/{directory}/{name}".encode(), NAMESPACE, "", name)
-    return Chosen(about, directory, inside, state)
+        about = Object(f"{root_of(context)}/{parent_kind}/{name}".encode(), NAMESPACE, "", name)
+    return Chosen(about, parent_kind, inside, state)
 
 
-def _inside(context: Context, state: State, directory: str, name: str) -> list[Object]:
+def _inside(context: Context, state: State, parent_kind: ParentKind | None, name: str) -> list[Object]:
     """The objects in a namespace, or those of a definition, PLURAL.GROUP."""
     root = root_of(context)
-    if directory == NAMESPACES:
+    if parent_kind is ParentKind.NAMESPACE:
         return everything(context, state, name)
     plural, _, group = name.partition(".")
-    if not directory or not group:
+    if parent_kind is None or not group:
         return []
     with needs(below(root, group, plural)):
         return context.session.call(in_directory(state, f"{group}/{plural}", root=root))
@@ -223,7 +222,7 @@ def _report_new_objects(context: Context, chosen: Chosen) -> None:
     """Report the objects that were created in a namespace during its deletion."""
     state = context.session.call(LiveState.at(context.session.client, below(root_of(context))))
     known = {obj.key for obj in chosen.inside}
-    remaining = _inside(context, state, chosen.directory, chosen.about.name)
+    remaining = _inside(context, state, chosen.parent_kind, chosen.about.name)
     report_conflicts(context, "made-meanwhile", [obj.key for obj in remaining if obj.key not in known])
 
 
@@ -236,8 +235,8 @@ def _show(context: Context, chosen: Chosen, own: KeyValue | None, survey: Object
         context.output.result["waits_for"] = obstacles = deletion_obstacles(own)
         for message in obstacles:
             context.output.say("k8s.obstacle", message=message)
-    if chosen.directory:
-        text_id = "k8s.inside" if chosen.directory == NAMESPACES else "k8s.defined"
+    if chosen.parent_kind:
+        text_id = "k8s.inside" if chosen.parent_kind is ParentKind.NAMESPACE else "k8s.defined"
         context.output.say(text_id, name=about.name, count=len(chosen.inside))
     holders = {key: names for key, names in survey.finalizers.items() if names}
     existing = [obj for obj in chosen.all if obj.key in survey.finalizers]

@@ -30,7 +30,7 @@ from balsad.balsadm.history.objects import (
 from balsad.balsadm.history.points import with_stored
 from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.k8s_objects import NAMESPACES, holder_of, kind_to_read
+from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.balsadm.operations.k8s_undo import plan_pages, restored_object
 
 
@@ -46,7 +46,7 @@ def undo(context: Context) -> None:
     if not when:
         raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
     context.session.check_cluster()
-    with opened(context, when, kind_to_read(context.args[0])) as old:
+    with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
         _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
 
@@ -54,9 +54,9 @@ def undo(context: Context) -> None:
 def _before_deletion(context: Context) -> str:
     """The revision before the last deletion of a namespace began; empty for another kind, and if none is found."""
     kind, name = named(context)
-    if holder_of(kind) != NAMESPACES or context.given("at"):
+    if find_parent_kind(kind) is not ParentKind.NAMESPACE or context.given("at"):
         return ""
-    key = f"{root_of(context)}/{NAMESPACES}/{name}".encode()
+    key = f"{root_of(context)}/{ParentKind.NAMESPACE}/{name}".encode()
     with opened(context, "", kind) as now:
         versions = context.session.call(now.history(key, VERSIONS_SEARCHED))
         versions = with_stored(context.sources, key, versions, now.revision, VERSIONS_SEARCHED)
