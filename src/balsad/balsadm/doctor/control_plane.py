@@ -1,9 +1,10 @@
 """Whether Kubernetes works on this machine once its etcd does. It changes nothing, and prints kubeadm's commands.
 
-the API server's manifest is     moved away          mentioned
-                                 invalid             named, with its line
-                                 for another etcd    nothing
-otherwise                        expired certificates, or a lost address; else it is waited for until it is ready
+the API server uses another etcd       nothing
+a manifest was moved away              mentioned
+a manifest is invalid                  named, with its line
+a lost address; expired certificates   the commands that remain, also after a partial repair by hand
+otherwise                              waits until the API server is ready, and reachable as the kubeconfigs name it
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from http import HTTPStatus
-from http.client import HTTPException, HTTPSConnection
+from http.client import HTTPS_PORT, HTTPException, HTTPSConnection
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
@@ -40,10 +42,16 @@ from balsad.balsadm.output.printer import Output
 
 _ROOT: Final = Path("/etc/kubernetes")
 _CERTIFICATE_FLAGS: Final = ("tls-cert-file", "etcd-certfile", "kubelet-client-certificate", "proxy-client-cert-file")
-_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf", "kubelet.conf", "admin.conf", "super-admin.conf")
+_COMPONENTS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+_LOCAL_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf")
+"""They name the API server of their own host. The others may name a load balancer."""
+_KUBECONFIGS: Final = (*_LOCAL_KUBECONFIGS, "kubelet.conf", "admin.conf", "super-admin.conf")
 _KUBELET_FLAGS: Final = ("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet")
-_RESTART: Final = "{ pkill -9 '^kube-(apiserver|controller|scheduler)'; systemctl restart kubelet; }"
-"""Moving the manifests away does not end their pods while the kubelet cannot reach the API server."""
+_RESTART: Final = (
+    "{ pkill -9 --ns 1 --nslist net '^kube-(apiserver|controller|scheduler)'; systemctl restart kubelet; }"
+)
+"""Moving the manifests away does not end their pods while the kubelet cannot reach the API server.
+Control planes that run in ordinary pods have other network namespaces."""
 _REQUEST_S: Final = 5.0
 
 
@@ -63,36 +71,46 @@ def check_control_plane(output: Output, client_urls: Sequence[str], root: Path =
     """`client_urls` are those of a healthy cluster's members. `root` is kubeadm's directory."""
     if not os.path.isdir(root):
         return []
-    manifest, own = root / "manifests/kube-apiserver.yaml", [url for url in client_urls if _is_here(hostname_of(url))]
+    own = [url for url in client_urls if _is_here(hostname_of(url))]
+    manifests = [root / f"manifests/{name}.yaml" for name in _COMPONENTS]
     try:
-        text = manifest.read_text(errors="replace")
-    except OSError as error:
-        facts = {"path": str(manifest), "reason": reason(error)}
-        is_expected = bool(own) and os.path.exists(root / "pki/apiserver.crt")
-        return [Finding(id="apiserver-unchecked", severity="info", remedy="", facts=facts)] if is_expected else []
-    if not any(_is_member(url, client_urls, own) for url in _etcd_servers(text)):
+        text = manifests[0].read_text(errors="replace")
+    except OSError:
+        return [*_check_manifest(manifests[0])] if own and os.path.exists(root / "pki/apiserver.crt") else []
+    if not _uses_cluster(text, client_urls, own):
         return []
-    try:
-        server = _parse(root, text)
-    except PARSE_ERRORS as error:
-        details = describe_parse_error(str(manifest), error)
-        return [Finding(id="apiserver-manifest", severity="error", remedy=details["command"], facts=details)]
-    new_address = next((host for host in map(hostname_of, own) if not is_loopback(host)), "NEW-ADDRESS")
-    findings = [*_lost_address(server, new_address)] or [*_expired_certificates(server)]
-    if any(finding.severity == "error" for finding in findings):
+    findings = [finding for manifest in manifests for finding in _check_manifest(manifest)]
+    if _has_error(findings):
         return findings
-    return [*findings, *_await_ready(output, server)]
+    server = _parse(root, text)
+    new_address = next((host for host in map(hostname_of, own) if not is_loopback(host)), "NEW-ADDRESS")
+    findings += [*_changed_address(server, new_address)] or [*_expired_certificates(server)]
+    return findings if _has_error(findings) else [*findings, *_await_ready(output, server)]
 
 
-def _etcd_servers(text: str) -> list[str]:
-    """Also of a manifest that cannot be parsed."""
-    return [url for urls in re.findall(r"--etcd-servers=([^\s\"']+)", text) for url in urls.split(",")]
+def _has_error(findings: Sequence[Finding]) -> bool:
+    return any(finding.severity == "error" for finding in findings)
 
 
-def _is_member(url: str, client_urls: Sequence[str], own: Sequence[str]) -> bool:
-    with suppress(ValueError):
-        has_own_port = urlsplit(url).port in {urlsplit(other).port for other in own}
-        return url in client_urls or (has_own_port and is_loopback(hostname_of(url)))
+def _check_manifest(path: Path) -> Iterator[Finding]:
+    try:
+        _parse(path.parents[1], path.read_text(errors="replace"))
+    except OSError as error:
+        facts = {"component": path.stem, "path": str(path), "reason": reason(error)}
+        yield Finding(id="control-plane-unchecked", severity="info", remedy="", facts=facts)
+    except PARSE_ERRORS as error:
+        details = describe_parse_error(str(path), error)
+        yield Finding(id="control-plane-manifest", severity="error", remedy=details["command"], facts=details)
+
+
+def _uses_cluster(manifest: str, client_urls: Sequence[str], own: Sequence[str]) -> bool:
+    """Also for a manifest that cannot be parsed, or that names etcd by the address which this machine has lost."""
+    advertised = re.findall(r"--advertise-address=([^\s\"']+)", manifest)
+    for url in ",".join(re.findall(r"--etcd-servers=([^\s\"']+)", manifest)).split(","):
+        with suppress(ValueError):
+            host, has_own_port = hostname_of(url), urlsplit(url).port in {urlsplit(other).port for other in own}
+            if url in client_urls or (has_own_port and (host in advertised or _is_here(host))):
+                return True
     return False
 
 
@@ -153,28 +171,61 @@ def _expired_certificates(server: _ApiServer) -> Iterator[Finding]:
         )
 
 
-def _lost_address(server: _ApiServer, new: str) -> Iterator[Finding]:
+def _changed_address(server: _ApiServer, new: str) -> Iterator[Finding]:
     """Behind address translation, the advertised address is not assigned here, and works all the same."""
-    old = server.address
-    if not old or _is_here(old) or _responds(old, server.port):
-        return
+    local = [host for host, port in _endpoints(server, _LOCAL_KUBECONFIGS) if port == server.port]
+    used = filter(_is_ip_address, dict.fromkeys([server.address, *local]))
+    old = next((host for host in used if not _is_here(host) and not _responds(host, server.port)), None)
+    if server.address and server.address != old:
+        new = server.address
+    if old is not None:
+        # The files change last, so that this finding remains if kubeadm fails.
+        commands = [*_reissue_commands(server, new, old), _replace_command(server, old, new), _RESTART]
+        facts = {"old": old, "new": new, "path": str(server.root / "admin.conf")}
+        yield Finding(id="kubernetes-address", severity="error", remedy=" && ".join(commands), facts=facts)
+    elif new in local and (commands := _reissue_commands(server, new)):
+        remedy = " && ".join([*commands, _RESTART])
+        yield Finding(id="apiserver-certificate", severity="error", remedy=remedy, facts={"address": new})
+
+
+def _is_ip_address(host: str) -> bool:
+    try:
+        ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _endpoints(server: _ApiServer, kubeconfigs: Sequence[str]) -> dict[tuple[str, int], list[str]]:
+    """The paths of the readable kubeconfigs, by the host and port of their API server."""
+    paths: dict[tuple[str, int], list[str]] = {}
+    for path in (server.root / name for name in kubeconfigs):
+        with suppress(OSError, *PARSE_ERRORS):
+            url = yaml.safe_load(path.read_text())["clusters"][0]["cluster"]["server"]
+            paths.setdefault((hostname_of(url), urlsplit(url).port or HTTPS_PORT), []).append(str(path))
+    return paths
+
+
+def _replace_command(server: _ApiServer, old: str, new: str) -> str:
     pattern, files = rf"\b{re.escape(old)}\b", []
     candidates = [*server.root.glob("manifests/kube-*.yaml"), *(server.root / name for name in _KUBECONFIGS)]
     for path in (*candidates, *map(Path, _KUBELET_FLAGS)):
         with suppress(OSError):
             if re.search(pattern, path.read_text(errors="replace")):
                 files.append(str(path))
+    return command_line("sed", "-i", f"s/{pattern}/{new}/g", *files)
+
+
+def _reissue_commands(server: _ApiServer, address: str, old: str | None = None) -> list[str]:
+    """None are needed if the API server's certificate is valid for the address. A new one keeps the other names."""
     pair = [server.flags.get(name, "") for name in ("tls-cert-file", "tls-private-key-file")]
     certificate = _certificate_in(pair[0])
+    if not pair[0] or (certificate is not None and pem.is_valid_for(certificate, address)):
+        return []
+    certificate = certificate or _certificate_in(f"{pair[0]}.old")
     names = [name for name in pem.names(certificate) if name != old] if certificate else []
-    commands = [
-        command_line("sed", "-i", f"s/{pattern}/{new}/g", *files),
-        *map(_move_aside, pair),
-        _kubeadm(server, new, "certs", "apiserver", f"--apiserver-cert-extra-sans={','.join(names)}"),
-        _RESTART,
-    ]
-    facts = {"old": old, "new": new, "path": str(server.root / "admin.conf")}
-    yield Finding(id="kubernetes-address", severity="error", remedy=" && ".join(commands), facts=facts)
+    issue = _kubeadm(server, address, "certs", "apiserver", f"--apiserver-cert-extra-sans={','.join(names)}")
+    return [*(_move_aside(path) for path in pair if os.path.exists(path)), issue]
 
 
 def _move_aside(path: str) -> str:
@@ -196,24 +247,33 @@ def _responds(address: str, port: int) -> bool:
     return False
 
 
-def _await_ready(output: Output, server: _ApiServer) -> Iterator[Finding]:
+def _await_ready(output: Output, server: _ApiServer) -> list[Finding]:
     deadline = time.monotonic() + TIMING.wait_s
-    if failure := _why_not_ready(server):
+    if failures := [*_probe(server)]:
         output.note("kubernetes.awaits", seconds=round(TIMING.wait_s))
-    while failure and time.monotonic() < deadline:
+    while failures and time.monotonic() < deadline:
         time.sleep(4 * TIMING.poll_s)
-        failure = _why_not_ready(server)
-    if not failure:
+        failures = [*_probe(server)]
+    if not failures:
         output.note("kubernetes.ready")
+    return failures
+
+
+def _probe(server: _ApiServer) -> Iterator[Finding]:
+    if failure := _why_not_ready(server):
+        yield Finding(
+            id="apiserver-not-ready",
+            severity="error",
+            remedy=_RESTART.strip("{}; "),
+            otherwise="tail /var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log",
+            facts={"reason": failure},
+        )
         return
-    log = "tail /var/log/pods/kube-system_kube-apiserver-*/kube-apiserver/*.log"
-    yield Finding(
-        id="apiserver-not-ready",
-        severity="error",
-        remedy=_RESTART.strip("{}; "),
-        otherwise=log,
-        facts={"reason": failure},
-    )
+    for (host, port), paths in _endpoints(server, ("kubelet.conf", "admin.conf")).items():
+        if not _responds(host, port):
+            remedy = command_line("grep", "-Hn", "server:", *paths)
+            facts = {"host": host, "port": str(port)}
+            yield Finding(id="apiserver-unreachable", severity="error", remedy=remedy, facts=facts)
 
 
 def _why_not_ready(server: _ApiServer) -> str:

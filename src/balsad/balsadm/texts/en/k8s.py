@@ -71,9 +71,11 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
     "kubernetes.awaits": "Waiting up to {seconds} s for the Kubernetes API server on this machine.",
     "kubernetes.ready": "The Kubernetes API server on this machine is ready.",
-    "finding.apiserver-unchecked": "The Kubernetes API server was not checked ({path}: {reason}). If you have moved that manifest away, move it back.",
-    "finding.apiserver-manifest": "etcd works, but the kubelet cannot parse {path}. Correct line {line} ({reason}). To see the lines:",
+    "finding.control-plane-unchecked": "{component} was not checked ({path}: {reason}). If you have moved that manifest away, move it back.",
+    "finding.control-plane-manifest": "etcd works, but the kubelet cannot parse {path}. Correct line {line} ({reason}). To see the lines:",
     "finding.kubernetes-certificates": "etcd works, but these certificates of Kubernetes have expired: {files}. Run this as root, copy {path} to ~/.kube/config, and repeat the repair on each control-plane host:",
     "finding.kubernetes-address": "etcd works, but Kubernetes still uses the address {old}, which this machine has lost. After the command below, copy {path} to ~/.kube/config. If the ConfigMaps kube-proxy, kubeadm-config and cluster-info, or kubelet.conf on other nodes, name {old}, change it to {new} there too. Run as root:",
+    "finding.apiserver-certificate": "etcd works, but the Kubernetes API server has no certificate for its address {address}. Run as root:",
+    "finding.apiserver-unreachable": "The Kubernetes API server on this machine is ready, but kubectl or the kubelet connects to {host}, port {port}, which does not respond. Repair that load balancer or DNS name, or correct the address and restart the kubelet. To see where it is set:",
     "finding.apiserver-not-ready": "etcd works, but the Kubernetes API server on this machine is not ready ({reason}). The kubelet delays a container that has crashed by up to five minutes. To restart the control plane now, run as root:",
 }

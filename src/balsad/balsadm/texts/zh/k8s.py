@@ -71,9 +71,11 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
     "kubernetes.awaits": "正在等待本机的 Kubernetes API server，最多 {seconds} 秒。",
     "kubernetes.ready": "本机的 Kubernetes API server 已就绪。",
-    "finding.apiserver-unchecked": "未检查 Kubernetes API server（{path}：{reason}）。如果你移走了该清单，请把它移回来。",
-    "finding.apiserver-manifest": "etcd 正常，但 kubelet 无法解析 {path}。请修正第 {line} 行（{reason}）。查看各行：",
+    "finding.control-plane-unchecked": "未检查 {component}（{path}：{reason}）。如果你移走了该清单，请把它移回来。",
+    "finding.control-plane-manifest": "etcd 正常，但 kubelet 无法解析 {path}。请修正第 {line} 行（{reason}）。查看各行：",
     "finding.kubernetes-certificates": "etcd 正常，但 Kubernetes 的这些证书已过期：{files}。请以 root 身份运行以下命令，把 {path} 复制到 ~/.kube/config，并在每台控制平面主机上重复此修复：",
     "finding.kubernetes-address": "etcd 正常，但 Kubernetes 仍在使用本机已失去的地址 {old}。运行下面的命令后，请把 {path} 复制到 ~/.kube/config。如果 ConfigMap kube-proxy、kubeadm-config、cluster-info 或其他节点的 kubelet.conf 中有 {old}，也要改为 {new}。请以 root 身份运行：",
+    "finding.apiserver-certificate": "etcd 正常，但 Kubernetes API server 没有适用于其地址 {address} 的证书。请以 root 身份运行：",
+    "finding.apiserver-unreachable": "本机的 Kubernetes API server 已就绪，但 kubectl 或 kubelet 连接的 {host}（端口 {port}）没有响应。请修复该负载均衡器或 DNS 名称，或者改正地址并重启 kubelet。查看设置该地址的位置：",
     "finding.apiserver-not-ready": "etcd 正常，但本机的 Kubernetes API server 尚未就绪（{reason}）。kubelet 会把崩溃过的容器推迟最多五分钟再启动。要立即重启控制平面，请以 root 身份运行：",
 }
