@@ -46,6 +46,7 @@ from balsad.server.storage.wal.replay import Decoder
 from balsad.server.storage.wal.segments import Segment, list_segments
 from tests.kit.clients.v3 import V3
 from tests.kit.processes.servers import HeldPort, Member, real, start
+from tests.real import OLD, real_release
 
 pytestmark = pytest.mark.real
 
@@ -172,6 +173,7 @@ def test_etcd_starts_on_a_new_wal_of_balsad(tmp_path: Path) -> None:
 def put_until_killed(member: Member, prefix: str, count: int) -> list[str]:
     """Put keys from several threads until `count` are acknowledged, then kill -9; the acknowledged ones."""
     acknowledged: list[str] = []
+    last_keys: dict[int, str] = {}
     enough = threading.Event()
 
     def work(number: int) -> None:
@@ -186,6 +188,7 @@ def put_until_killed(member: Member, prefix: str, count: int) -> list[str]:
                 client.close()
                 return
             acknowledged.append(key)
+            last_keys[number] = key
             if len(acknowledged) >= count:
                 enough.set()
 
@@ -197,6 +200,10 @@ def put_until_killed(member: Member, prefix: str, count: int) -> list[str]:
     for thread in threads:
         thread.join()
     member.kill()
+    if real_release() == OLD:
+        # A lone member of that release responds while it still writes the entry (etcd issue 14370). Only the response
+        # to the client's next put shows that the entry is in the log.
+        return [key for key in acknowledged if key not in last_keys.values()]
     return acknowledged
 
 
