@@ -62,7 +62,7 @@ def serve(cluster: Cluster, config: str, members: Members) -> None:
 
     full_database(cluster)
     wait_for_room(cluster)
-    first.wait(f"{balsadm} guard status | grep -q 'made room'")
+    first.wait(f"{balsadm} guard status | grep -q 'freed database space'")
 
     first.run(f"systemctl kill --signal=KILL {unit}")
     first.wait(f"systemctl is-active -q {unit}")
