@@ -55,15 +55,15 @@ exec env -i container=other PATH=/usr/sbin:/usr/bin:/sbin:/bin chroot . \\
     /lib/systemd/systemd --system --unit=test.target --log-target=console --show-status=0
 """
 # As much of kubelet as etcd's static pod needs: it runs while its manifest is there, and is killed if it has
-# not exited after the default terminationGracePeriodSeconds.
+# not exited after the default terminationGracePeriodSeconds. It polls the unit's file, as systemctl is expensive.
 KUBELET_STAND_IN = """[Service]
 ExecStart=/bin/sh -c 'while sleep 0.2; do \\
     if [ -e /etc/kubernetes/manifests/etcd.yaml ]; then \\
-        systemctl is-active -q pod.scope || { \\
+        [ -e /run/systemd/transient/pod.scope ] || { \\
             sed -n "s/^    - //p" /etc/kubernetes/manifests/etcd.yaml > /run/pod; \\
             systemd-run -q --scope --collect --unit=pod --slice=kubepods.slice -p TimeoutStopSec=30 \\
                 xargs -a /run/pod env >> /var/log/pod 2>&1 & }; \\
-    else systemctl stop pod.scope 2> /dev/null; fi; done'
+    elif [ -e /run/systemd/transient/pod.scope ]; then systemctl stop pod.scope 2> /dev/null; fi; done'
 """
 _SSH = """#!/bin/sh
 [ "$1" != -G ] || exit 0
