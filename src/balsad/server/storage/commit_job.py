@@ -1,4 +1,14 @@
-"""Commit job: one commit of the backend, in slices."""
+"""Commit job: one commit of the backend, in slices.
+
+APPLYING --step--> ENCODING --step--> BUILT --flush--> FLUSHED --finish--> FINISHED
+
+APPLYING   Released pages join the freelist. Then each bucket's changed keys are sorted into chunks, and applied to
+           the transaction in that order.
+ENCODING   The transaction is sealed, and its branch pages are encoded.
+BUILT      All pages are ready to be written.
+FLUSHED    The pages and the meta page are synced. Reads still use the old tree and the changes in memory.
+FINISHED   Reads use the new tree. `shed` frees the changes.
+"""
 
 from __future__ import annotations
 
@@ -23,6 +33,12 @@ _STEP_SPANS: Final = 2000
 FREED_AT_ONCE: Final = 50_000
 """After a commit with more changes the memory is freed in slices."""
 
+_APPLYING: Final = 0
+_ENCODING: Final = 1
+_BUILT: Final = 2
+_FLUSHED: Final = 3
+_FINISHED: Final = 4
+
 
 class CommitJob:
     """A commit in progress. Call `step` until it returns True, then `flush`, then `finish`; each may raise
@@ -33,47 +49,44 @@ class CommitJob:
     """
 
     __slots__ = (
-        "_append",
         "_backend",
         "_bucket",
-        "_built",
+        "_buckets",
         "_changes",
-        "_finished",
-        "_flushed",
-        "_left",
+        "_chunk",
+        "_chunks",
+        "_is_appending",
         "_lock",
-        "_names",
         "_position",
-        "_release",
-        "_sealed",
+        "_released_spans",
         "_sorting",
-        "_stretch",
-        "_stretches",
+        "_state",
+        "_to_free",
         "_tx",
     )
 
     def __init__(self, backend: Backend, tx: WriteTx, release: list[tuple[int, int]], names: list[bytes]) -> None:
         self._backend = backend
         self._tx = tx
-        self._release = release
-        self._names = names  # remaining buckets, the next one last
+        self._state = _APPLYING
+        self._lock = threading.Lock()  # `complete` may call `flush` while another thread is in it
+        # The work that remains while APPLYING; the next item of each list is its last.
+        self._released_spans = release
+        self._buckets = names
+        # The bucket that is being applied.
         self._bucket = b""
-        self._changes: Changes = {}  # of the present bucket
+        self._changes: Changes = {}
         self._sorting: MergeSort[bytes] | None = None
-        self._stretches: list[list[bytes]] = []  # their keys, sorted; the next ones last
-        self._stretch: list[bytes] = []  # the present keys
-        self._position = 0
-        self._append = False
-        self._sealed = False
-        self._built = False
-        self._flushed = False
-        self._finished = False
-        self._left: list[Changes] = []
-        self._lock = threading.Lock()
+        self._chunks: list[list[bytes]] = []  # its remaining keys; the next chunk is the last
+        self._chunk: list[bytes] = []
+        self._position = 0  # of the next key in the chunk
+        self._is_appending = False  # the remaining keys are after all keys in the tree
+        # Once FINISHED.
+        self._to_free: list[Changes] = []
 
     def step(self) -> bool:
         """Build the next pages, for a few milliseconds at most; returns whether all are built."""
-        if self._built:
+        if self._state >= _BUILT:
             return True
         try:
             self._step()
@@ -85,59 +98,59 @@ class CommitJob:
             else:
                 database.failure = StorageError(database.path, f"commit failed: {error}")
             raise
-        return self._built
+        return self._state >= _BUILT
 
     def _step(self) -> None:
-        if self._release:
+        if self._released_spans:
             freelist = self._backend.database.freelist
-            for start, length in self._release[-_STEP_SPANS:]:
+            for start, length in self._released_spans[-_STEP_SPANS:]:
                 freelist.add(start, length)
-            del self._release[-_STEP_SPANS:]
-        elif self._position < len(self._stretch):
+            del self._released_spans[-_STEP_SPANS:]
+        elif self._position < len(self._chunk):
             self._apply_some()
         elif self._sorting is not None:
             if self._sorting.step(_SORTED_AT_ONCE):
-                self._stretches = self._sorting.stretches[::-1]
+                self._chunks = self._sorting.stretches[::-1]
                 self._sorting = None
-                self._begin_stretch()
-        elif self._names:
-            self._bucket = self._names.pop()
+                self._begin_chunk()
+        elif self._buckets:
+            self._bucket = self._buckets.pop()
             changes = self._changes = self._backend.in_flight[self._bucket].changes
-            self._append = False
+            self._is_appending = False
             if len(changes) > _SORTED_AT_ONCE:
                 self._sorting = MergeSort(changes)
             else:
-                self._stretches = [sorted(changes)]
-                self._begin_stretch()
-        elif not self._sealed:
+                self._chunks = [sorted(changes)]
+                self._begin_chunk()
+        elif self._state == _APPLYING:
             self._changes = {}
             self._tx.seal()
-            self._sealed = True
-        else:
-            self._built = self._tx.encode(_STEP_BRANCHES)
+            self._state = _ENCODING
+        elif self._tx.encode(_STEP_BRANCHES):
+            self._state = _BUILT
 
-    def _begin_stretch(self) -> None:
-        self._stretch = self._stretches.pop()
+    def _begin_chunk(self) -> None:
+        self._chunk = self._chunks.pop()
         self._position = 0
 
     def _apply_some(self) -> None:
         start = self._position
-        stretch = self._stretch
-        if not self._append:
+        chunk = self._chunk
+        if not self._is_appending:
             # Deletes of old revisions come first, then puts, whose keys are after all others.
-            self._append = self._tx.is_append(self._bucket, stretch[start])
-        if not self._append:
+            self._is_appending = self._tx.is_append(self._bucket, chunk[start])
+        if not self._is_appending:
             # The leaves for the next step arrive while the event loop does other work.
             first = start + _STEP_CHANGES if start else 0
-            self._tx.view.prefetch(self._bucket, stretch[first : start + 2 * _STEP_CHANGES])
-        keys = stretch[start : start + (_STEP_APPENDS if self._append else _STEP_CHANGES)]
+            self._tx.view.prefetch(self._bucket, chunk[first : start + 2 * _STEP_CHANGES])
+        keys = chunk[start : start + (_STEP_APPENDS if self._is_appending else _STEP_CHANGES)]
         values = _limit_to_step(list(map(self._changes.__getitem__, keys)))
         fill = FILL_APPEND if self._bucket == schema.KEY else FILL_DEFAULT
         self._tx.update(self._bucket, keys, values, 0, len(values), fill)
         self._position = start + len(values)
-        if self._position == len(stretch):
-            if self._stretches:
-                self._begin_stretch()
+        if self._position == len(chunk):
+            if self._chunks:
+                self._begin_chunk()
             else:
                 self._tx.settle(self._bucket)
 
@@ -147,38 +160,38 @@ class CommitJob:
         Raises: StorageError; then the backend refuses further commits.
         """
         with self._lock:
-            if not self._flushed:
-                assert self._built, "flush before all is built"
+            if self._state < _FLUSHED:
+                assert self._state == _BUILT, "flush before all is built"
                 self._backend.database.write(self._tx)
-                self._flushed = True
+                self._state = _FLUSHED
 
     @property
     def is_flushed(self) -> bool:
-        return self._flushed
+        return self._state >= _FLUSHED
 
     def finish(self) -> None:
         """Switch to the new state, unless `complete` has done so already."""
-        if self._finished:
+        if self._state == _FINISHED:
             return
-        assert self._flushed, "finish before flush"
-        self._finished = True
-        self._left = self._backend.finished(self, self._tx)
+        assert self._state == _FLUSHED, "finish before flush"
+        self._state = _FINISHED
+        self._to_free = self._backend.finished(self, self._tx)
 
     @property
     def is_large(self) -> bool:
         """After `finish`: whether freeing the memory takes long."""
-        return sum(map(len, self._left)) > FREED_AT_ONCE
+        return sum(map(len, self._to_free)) > FREED_AT_ONCE
 
     def shed(self, count: int) -> int:
         """After `finish`: free about `count` changes or pages; returns their number, 0 at the end."""
         done = 0
-        while self._left and done < count:
-            changes = self._left[-1]
+        while self._to_free and done < count:
+            changes = self._to_free[-1]
             if changes:
                 changes.popitem()
                 done += 1
             else:
-                self._left.pop()
+                self._to_free.pop()
         pages = self._tx.leaves
         while pages and done < count:
             pages.popitem()

@@ -9,6 +9,7 @@ where a field may be left out, nothing unknown. Decoding and encoding it again w
 member reads the same from them, and they go into the log unchanged.
 
 The result equals `put_of(PutRequest.FromString(raw))` or `txn_of(TxnRequest.FromString(raw))`, only faster.
+`requests.Operation` has the table of the seven fields of an operation.
 
 Source: etcd api/etcdserverpb/rpc.proto.
 """
@@ -45,8 +46,28 @@ LARGE_BYTES: Final = 16 << 10
 FIELDS_MAX: Final = 2048
 """A txn above LARGE_BYTES is read in slices if it is nested or has more than FIELDS_MAX compares and operations."""
 
+# Tags: 8 times the field's number, plus 2 if a length follows. mypyc compiles these names to literals.
+_KEY: Final = 0x0A  # of a range, a put and a delete
+_RANGE_SERIALIZABLE: Final = 0x38
+_PUT_VALUE: Final = 0x12
+_PUT_LEASE: Final = 0x18
+_PUT_PREV_KV: Final = 0x20
+_DELETE_END: Final = 0x12
+_DELETE_PREV_KV: Final = 0x18
+_TXN_COMPARE: Final = 0x0A
+_TXN_SUCCESS: Final = 0x12
+_TXN_FAILURE: Final = 0x1A
+_COMPARE_RESULT: Final = 0x08
+_COMPARE_TARGET: Final = 0x10
+_COMPARE_KEY: Final = 0x1A
+_COMPARE_VERSION: Final = 0x20  # the other operands follow, in the order of their targets
+_COMPARE_END_LOW: Final = 0x82  # range_end is field 64, whose tag has two bytes
+_COMPARE_END_HIGH: Final = 0x04
+
 _GET_OPTIONS: Final = frozenset((b"\x18\x01", b"\x38\x01", b"\x18\x01\x38\x01"))
+"""The end of a RangeRequest with `limit` 1, `serializable`, or both."""
 _KEEPS: Final = {b"\x28\x01": KEEPS_VALUE, b"\x30\x01": KEEPS_LEASE, b"\x28\x01\x30\x01": KEEPS_VALUE | KEEPS_LEASE}
+"""The end of a PutRequest with `ignore_value`, `ignore_lease`, or both."""
 
 
 def read_txn(raw: bytes, depth: int = 0, any_size: bool = False) -> Txn | None:
@@ -78,16 +99,16 @@ def read_txn(raw: bytes, depth: int = 0, any_size: bool = False) -> Txn | None:
                     checkpoint()
                 elif raw[start] == TXN or len(success) + len(failure) + len(compares) > FIELDS_MAX:
                     return None
-            if tag == 0x0A:
+            if tag == _TXN_COMPARE:
                 compare = _compare(raw, start, pos)
                 if compare is None:
                     return None
                 compares.append(compare)
-            elif tag == 0x12 or tag == 0x1A:
+            elif tag == _TXN_SUCCESS or tag == _TXN_FAILURE:  # noqa: SIM109 (uncompiled, `in` builds a tuple)
                 operation = _operation(raw, start, pos, depth)
                 if operation is None:
                     return None
-                if tag == 0x12:
+                if tag == _TXN_SUCCESS:
                     success.append(operation)
                 else:
                     failure.append(operation)
@@ -101,7 +122,7 @@ def read_txn(raw: bytes, depth: int = 0, any_size: bool = False) -> Txn | None:
 def read_put(raw: bytes) -> Operation | None:
     """The put of a PutRequest; None for any other form."""
     try:
-        if raw[0] != 0x0A:
+        if raw[0] != _KEY:
             return None
         at = 2
         size = raw[1]
@@ -119,7 +140,7 @@ def read_get(raw: bytes) -> bytes:
     It may have a limit of 1 (18 01), which Kubernetes sends and which has no effect, and `serializable` (38 01).
     """
     size = len(raw)
-    if size > 2 and raw[0] == 0x0A:
+    if size > 2 and raw[0] == _KEY:
         end = raw[1] + 2
         if end < 130 and (end == size or (size - end <= 4 and raw[end:] in _GET_OPTIONS)):
             return raw[2:end]
@@ -128,7 +149,7 @@ def read_get(raw: bytes) -> bytes:
 
 def is_serializable_get(raw: bytes, key: bytes) -> bool:
     """Whether the request in which `read_get` found `key` is serializable."""
-    return len(raw) > len(key) + 2 and raw[-2] == 0x38
+    return len(raw) > len(key) + 2 and raw[-2] == _RANGE_SERIALIZABLE
 
 
 def known_bytes(request: Message) -> bytes:
@@ -169,17 +190,17 @@ def _compare(raw: bytes, pos: int, stop: int) -> Compare | None:
     # Reading may run past `stop` into the next field; then the offset at the end differs from `stop`, and the result is
     # None.
     result = target = 0
-    if raw[pos] == 0x08:
+    if raw[pos] == _COMPARE_RESULT:
         result = raw[pos + 1]
         pos += 2
         if not 0 < result <= 3:
             return None
-    if raw[pos] == 0x10:
+    if raw[pos] == _COMPARE_TARGET:
         target = raw[pos + 1]
         pos += 2
         if not 0 < target <= 4:
             return None
-    if raw[pos] != 0x1A:
+    if raw[pos] != _COMPARE_KEY:
         return None
     start = pos + 2
     size = raw[pos + 1]
@@ -191,9 +212,9 @@ def _compare(raw: bytes, pos: int, stop: int) -> Compare | None:
     key = raw[start:pos]
     number = 0
     value = b""
-    if pos < stop and raw[pos] < 0x80:
+    if pos < stop and raw[pos] < 128:  # a tag of one byte: the operand
         # A field that does not fit the target: the operand is then 0. That is rare, and left to protobuf.
-        if raw[pos] != 0x20 + 8 * target + (2 if target == VALUE else 0):
+        if raw[pos] != _COMPARE_VERSION + 8 * target + (2 if target == VALUE else 0):
             return None
         number = raw[pos + 1]
         pos += 2
@@ -209,7 +230,7 @@ def _compare(raw: bytes, pos: int, stop: int) -> Compare | None:
         elif number >> 63:
             number = to_int64(number)
     end = b""
-    if pos + 2 < stop and raw[pos] == 0x82 and raw[pos + 1] == 0x04:
+    if pos + 2 < stop and raw[pos] == _COMPARE_END_LOW and raw[pos + 1] == _COMPARE_END_HIGH:
         size, start = _number(raw, pos + 2)
         if size <= 0:
             return None
@@ -232,7 +253,7 @@ def _operation(raw: bytes, pos: int, stop: int, depth: int) -> Operation | None:
         txn = read_txn(raw[start:stop], depth + 1, True) if depth < DEPTH_MAX else None
         return None if txn is None else (TXN, b"", b"", b"", 0, False, txn)
     # The key comes first in all three requests.
-    if size == 0 or raw[start] != 0x0A:
+    if size == 0 or raw[start] != _KEY:
         return None
     at = start + 2
     size = raw[start + 1]
@@ -247,7 +268,7 @@ def _operation(raw: bytes, pos: int, stop: int, depth: int) -> Operation | None:
     if kind == GET:
         if pos == stop:
             return GET, key, b"", b"", 0, False, None
-        if pos + 2 == stop and raw[pos] == 0x38 and raw[pos + 1] == 1:
+        if pos + 2 == stop and raw[pos] == _RANGE_SERIALIZABLE and raw[pos + 1] == 1:
             return GET, key, b"", b"", 0, True, None
         return _range(raw[start:stop], key)
     if kind == DELETE:
@@ -257,7 +278,7 @@ def _operation(raw: bytes, pos: int, stop: int, depth: int) -> Operation | None:
 
 def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Operation | None:
     """The put whose key ends at `pos`; None if that is beyond `stop`, too."""
-    if pos < stop and raw[pos] == 0x12:
+    if pos < stop and raw[pos] == _PUT_VALUE:
         start = pos + 1
         size = raw[start]
         pos += 2
@@ -278,13 +299,13 @@ def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Opera
         return PUT, key, key_field, value_field, 0, False, len(key) + size
     lease = 0
     wants_previous = False
-    if pos < stop and raw[pos] == 0x18:
+    if pos < stop and raw[pos] == _PUT_LEASE:
         lease, pos = _number(raw, pos + 1)
         if lease <= 0:
             return None
         if lease >> 63:
             lease = to_int64(lease)
-    if pos + 1 < stop and raw[pos] == 0x20 and raw[pos + 1] == 1:
+    if pos + 1 < stop and raw[pos] == _PUT_PREV_KV and raw[pos + 1] == 1:
         wants_previous = True
         pos += 2
     if pos > stop:
@@ -298,13 +319,13 @@ def _put(raw: bytes, key: bytes, key_field: bytes, pos: int, stop: int) -> Opera
 def _delete(raw: bytes, key: bytes, pos: int, stop: int) -> Operation | None:
     end = b""
     wants_previous = False
-    if pos < stop and raw[pos] == 0x12:
+    if pos < stop and raw[pos] == _DELETE_END:
         size, start = _number(raw, pos + 1)
         if size <= 0:
             return None
         pos = start + size
         end = raw[start:pos]
-    if pos + 2 == stop and raw[pos] == 0x18 and raw[pos + 1] == 1:
+    if pos + 2 == stop and raw[pos] == _DELETE_PREV_KV and raw[pos + 1] == 1:
         wants_previous = True
         pos = stop
     if pos != stop:

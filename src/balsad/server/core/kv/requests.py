@@ -61,15 +61,18 @@ KEEPS_VALUE: Final = 1
 KEEPS_LEASE: Final = 2
 
 Operation = tuple[int, bytes, bytes, bytes, int, bool, Any]
-"""Kind and key, then by kind:
+"""One operation. It is a plain tuple, which is the cheapest object to build for each request.
 
-    GET      b"", b"", 0, is it serializable, None
-    RANGE    b"", b"", 0, is it serializable, the RangeRequest
-    PUT      the key with tag and length, the value with its length (b"": none), lease, is the previous KeyValue
-             wanted, bytes of key and value
-    KEEP     as PUT, but KEEPS_VALUE | KEEPS_LEASE in the end
-    DELETE   the range's end, b"", 0, are the previous KeyValues wanted, None
-    TXN      b"", b"", 0, False, the Txn
+    0 kind   1     2           3             4       5              6 detail
+    GET      key   -           -             -       serializable   -
+    RANGE    key   -           -             -       serializable   the RangeRequest
+    PUT      key   key field   value field   lease   prev_kv        the length of key and value
+    KEEP     key   key field   value field   lease   prev_kv        KEEPS_VALUE, KEEPS_LEASE or both
+    DELETE   key   range_end   -             -       prev_kv        -
+    TXN      -     -           -             -       -              the Txn
+
+An unused field is b"", 0, False or None. The key field is the encoded key with its tag and length. The value field is
+the value with its length, or b"" for an empty value.
 """
 
 
