@@ -15,7 +15,7 @@ from importlib.machinery import ModuleSpec, PathFinder
 
 TYPE_CHECKING = False  # Every program loads this module, and importing `typing` takes milliseconds.
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from types import CodeType, ModuleType
     from typing import Any
 
@@ -417,6 +417,16 @@ def _set_old_names(path: str) -> None:
             setattr(import_module(owner), old_name, value)
             if vars(sys.modules[path]).get(new_name) is value:  # The package exports it.
                 setattr(sys.modules[path], old_name, value)
+
+
+def accept_old_keywords(cls: type[Any], **new_names: str) -> None:
+    """Let the constructor of `cls` also take its arguments by their former names, which are the keys of `new_names`."""
+    initialize: Callable[..., None] = cls.__init__
+
+    def translate(self: object, **arguments: object) -> None:
+        initialize(self, **{new_names.get(name, name): value for name, value in arguments.items()})
+
+    cls.__init__ = translate
 
 
 def install() -> None:

@@ -75,3 +75,11 @@ def test_old_imports_work_in_a_new_process(program):
 def test_an_old_path_runs_as_a_program():
     done = subprocess.run([sys.executable, "-m", "balsad.backup.drill"], input=b"", capture_output=True, check=False)
     assert (done.returncode, done.stderr) == (0, b"")
+
+
+def test_the_timings_of_a_guard_take_their_old_keywords():
+    from balsad.balsadm.guard.history import Timings
+
+    old = Timings(look_s=1, second_look_s=2, calm_s=3, gap_s=4)
+
+    assert old == Timings(check_interval_s=1, recheck_s=2, change_cooldown_s=3, gap_s=4)

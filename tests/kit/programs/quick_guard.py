@@ -12,10 +12,10 @@ from balsad.balsadm.texts import Texts
 from balsad.ctl.console import Console
 
 PACE = Timings(
-    look_s=3.0,
-    second_look_s=1.0,
+    check_interval_s=3.0,
+    recheck_s=1.0,
     member_s=10.0,
-    calm_s=5.0,
+    change_cooldown_s=5.0,
     settle_s=1.0,
     keep_s=10.0,
     retry_s=5.0,

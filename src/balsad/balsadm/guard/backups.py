@@ -49,7 +49,7 @@ class Backups:
         self._context, self._timings = context, timings
         self.tested_at = tested_at or time.time()
         """The time of the last successful restore test."""
-        self._continuous = ContinuousBackup(context, self._on_event, timings.second_look_s)
+        self._continuous = ContinuousBackup(context, self._on_event, timings.recheck_s)
         self._current_at = time.time()
         """When the archiver was last seen to keep up."""
         self._backing_up_until = 0.0
@@ -151,7 +151,7 @@ class Backups:
     def _test_restores(self) -> None:
         """The active guard restores the newest backup once a day, or a standby if the active one lacks the key."""
         context, retry_at = self._context, 0.0
-        while not self._stop.wait(self._timings.second_look_s):
+        while not self._stop.wait(self._timings.recheck_s):
             archiver, now = self._archiver, time.time()
             if now < max(self.tested_at + _RESTORE_TEST_S, retry_at) or archiver is None:
                 continue

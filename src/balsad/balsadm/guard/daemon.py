@@ -123,8 +123,10 @@ class Guard:
 
     def _wait(self) -> None:
         """Wait for the next check. A lost member is observed more often, because it may come and go."""
-        short_s = self._timings.second_look_s
-        deadline = time.monotonic() + (short_s if self._notifier.tracker.has_unconfirmed else self._timings.look_s)
+        short_s = self._timings.recheck_s
+        deadline = time.monotonic() + (
+            short_s if self._notifier.tracker.has_unconfirmed else self._timings.check_interval_s
+        )
         while not self._stop.is_set() and (left_s := deadline - time.monotonic()) > 0:
             self._stop.wait(min(left_s, short_s))
             if self._actions.is_watching_member and left_s > short_s and not self._stop.is_set():

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad._moved import accept_old_keywords
+
 _REVISION_SAMPLES: Final = 12
 """Per `Timings.keep_s`."""
 
@@ -14,15 +16,14 @@ _REVISION_SAMPLES: Final = 12
 class Timings:
     """The guard's intervals. Tests use shorter ones."""
 
-    look_s: float = 120.0
-    """Between two checks."""
-    second_look_s: float = 20.0
+    check_interval_s: float = 120.0
+    recheck_s: float = 20.0
     """Until the check that confirms a new problem."""
     gap_s: float = 300.0
     """After a longer gap between observations, a lost member may have been back meanwhile."""
     member_s: float = 600.0
     """How long a member must be lost before it is replaced."""
-    calm_s: float = 600.0
+    change_cooldown_s: float = 600.0
     """No action begins for this long after members or versions changed."""
     settle_s: float = 60.0
     """No action begins for this long after another one."""
@@ -51,17 +52,20 @@ class Timings:
     @property
     def resolve_s(self) -> float:
         """How long a problem must be absent before its alert is resolved."""
-        return 2.5 * self.look_s
+        return 2.5 * self.check_interval_s
 
     @property
     def claim_s(self) -> float:
         """How long another guard's claim is trusted without renewal. A check during an outage takes many seconds."""
-        return 2 * self.look_s + 60.0
+        return 2 * self.check_interval_s + 60.0
+
+
+accept_old_keywords(Timings, look_s="check_interval_s", second_look_s="recheck_s", calm_s="change_cooldown_s")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Member:
-    """The verdict on a member (`balsadm.verdict`), reduced to what the rules ask."""
+    """The verdict on a member (`cluster/verdict.py`), reduced to what the rules ask."""
 
     name: str
     id: str
@@ -127,6 +131,8 @@ class Facts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class History:
+    """What earlier observations showed. Times are Unix times, and the field names are keys of the stored state."""
+
     looked: float = 0.0
     """The time of the last observation."""
     lost: Mapping[str, float] = field(default_factory=dict)
@@ -136,6 +142,7 @@ class History:
     changed: float = 0.0
     """When a change of members or versions was last observed."""
     revisions: tuple[tuple[float, int], ...] = ()
+    """Samples of the time and the revision, oldest first."""
     slow_leader: Mapping[str, float] = field(default_factory=dict)
     """Since when the leader has had a slow disk, by its name."""
     fast_since: float = 0.0
@@ -150,8 +157,8 @@ class History:
 
 def observe(history: History, facts: Facts, now: float, timings: Timings) -> History:
     recent = history if 0 <= now - history.looked <= timings.gap_s else History()
-    slow = facts.slow_leader
-    fast_since = now if slow else recent.fast_since or now
+    slow_leader = facts.slow_leader
+    fast_since = now if slow_leader else recent.fast_since or now
     known = history.versions
     versions = {member.id: member.version or known.get(member.id, "") for member in facts.members}
     has_changed = bool(known) and (
@@ -163,7 +170,7 @@ def observe(history: History, facts: Facts, now: float, timings: Timings) -> His
         versions=versions,
         changed=now if has_changed else history.changed,
         revisions=_with_revision(history.revisions, facts.revision, now, timings.keep_s),
-        slow_leader={slow: recent.slow_leader.get(slow, now)} if slow else {},
+        slow_leader={slow_leader: recent.slow_leader.get(slow_leader, now)} if slow_leader else {},
         fast_since=fast_since,
         fast_at=now if now - fast_since >= timings.fast_leader_s else history.fast_at,
     )

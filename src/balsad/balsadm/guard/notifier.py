@@ -42,7 +42,7 @@ class Notifier:
         self._log = Log(context)
         self.tracker = AlertTracker([LOG, *channels], known, owner=guard, resolve_after_s=timings.resolve_s)
         path = state.path_of(QueueState, context.session.connection.title)
-        self._queue = DeliveryQueue(path, channels, self._log.problem, retry_s_max=timings.look_s / 2)
+        self._queue = DeliveryQueue(path, channels, self._log.problem, retry_s_max=timings.check_interval_s / 2)
         self._target_call = _BoundedCall()
         self._heartbeat_call = _BoundedCall()
         self._has_claims = bool(self.tracker.alerts)

@@ -179,7 +179,7 @@ def _cluster_blockers(situation: Situation) -> Iterator[Reason]:
             yield Reason("joins", {"member": member.name})
     if len({member.minor_version for member in facts.members if member.version}) > 1:
         yield Reason("upgrade")
-    if situation.now < situation.history.changed + situation.timings.calm_s:
+    if situation.now < situation.history.changed + situation.timings.change_cooldown_s:
         yield Reason("changed")
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.archive import Backup
 from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.axes import TimeAxis
 from balsad.balsadm.ui.layout import day_and_time, grouped, notice, sub, table, titled
 from balsad.balsadm.ui.markup import Child, Markup, join, link, tag
@@ -19,32 +19,45 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.changes.chain import Span
     from balsad.balsadm.backup.timelines.health import TimelineSummary
 
-DAYS: Final = 14
-KINDS: Final = {"proven": "good", "failed": "bad", "unproven": "warn"}
-LISTED: Final = 200
+CALENDAR_DAYS: Final = 14
+STYLES: Final = {"proven": "good", "failed": "bad", "unproven": "warn"}
+ROWS_MAX: Final = 200
 AXIS_MIN_S: Final = 60.0
 
 
 async def page(visit: Visit) -> Page:
     texts = visit.texts
-    assert visit.source is not None, "without one there is no such page"
-    kept = await visit.source.backups()
-    if kept is None:
+    assert visit.source is not None, "the page exists only with a data source"
+    listing = await visit.source.backups()
+    if listing is None:
         return titled(texts("ui.tab.backups"), notice(texts("ui.backups.looking")), renew_s=SOON_S)
     now = datetime.now(UTC)
-    columns = ("backup", "age", "state", "revision", "keys", "size", "")
-    rows = [_row(texts, backup, now, leaves=backup.name in kept.leaving) for backup in kept.backups[:LISTED]]
-    leaving = sub(texts("ui.backups.leaving", count=len(kept.leaving))) if kept.leaving else None
     return titled(
         texts("ui.tab.backups"),
-        tag("p", kept.reach.written(texts)) if kept.reach else None,
-        _ranges(texts, kept.timelines, kept.listed_at or now),
+        _recovery_window(texts, listing.reach),
+        _ranges(texts, listing.timelines, listing.listed_at or now),
         tag("h2", texts("ui.backups.full")),
-        sub(texts("ui.backups.where", count=len(kept.backups), target=kept.target)),
-        join(_calendar(texts, kept.backups, now), leaving, table(texts, columns, rows, texts("ui.tab.backups")))
-        if rows
-        else notice(join(texts("ui.backups.none"), " ", tag("code", "balsadm backup run")), "warn"),
+        sub(texts("ui.backups.where", count=len(listing.backups), target=listing.target)),
+        _full_backups(texts, listing.backups, now, expiring=listing.leaving),
         renew_s=60,
+    )
+
+
+def _recovery_window(texts: Texts, note: Note | None) -> Child:
+    """The period that point-in-time recovery covers, if there is a continuous backup."""
+    return tag("p", note.written(texts)) if note else None
+
+
+def _full_backups(texts: Texts, backups: Sequence[Backup], now: datetime, *, expiring: frozenset[str]) -> Child:
+    """`expiring` names the backups that the retention removes next."""
+    if not backups:
+        return notice(join(texts("ui.backups.none"), " ", tag("code", "balsadm backup run")), "warn")
+    columns = ("backup", "age", "state", "revision", "keys", "size", "")
+    rows = [_row(texts, backup, now, is_expiring=backup.name in expiring) for backup in backups[:ROWS_MAX]]
+    return join(
+        _calendar(texts, backups, now),
+        sub(texts("ui.backups.leaving", count=len(expiring))) if expiring else None,
+        table(texts, columns, rows, texts("ui.tab.backups")),
     )
 
 
@@ -85,13 +98,13 @@ def _range(texts: Texts, span: Span, axis: TimeAxis) -> Markup:
     return tag("rect", tag("title", title), x=f"{left:.2f}%", width=f"{width:.2f}%", height="100%", class_="range")
 
 
-def _row(texts: Texts, backup: Backup, now: datetime, *, leaves: bool) -> list[Child]:
+def _row(texts: Texts, backup: Backup, now: datetime, *, is_expiring: bool) -> list[Child]:
     manifest = backup.manifest
-    state = tag("span", texts(f"ui.backups.is-{backup.state}"), class_=f"badge {KINDS[backup.state]}")
+    state = tag("span", texts(f"ui.backups.is-{backup.state}"), class_=f"badge {STYLES[backup.state]}")
     return [
         tag("a", day_and_time(manifest.taken), href=link("/keys", at=f"backup:{backup.name}"), title=backup.name),
         texts.ago(now - manifest.taken),
-        join(state, tag("span", texts("ui.backups.leaves"), class_="badge") if leaves else None),
+        join(state, tag("span", texts("ui.backups.leaves"), class_="badge") if is_expiring else None),
         grouped(manifest.revision),
         "" if manifest.keys is None else grouped(manifest.keys),
         humanize_bytes(manifest.stored_bytes),
@@ -105,11 +118,11 @@ def _calendar(texts: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
         days[backup.manifest.taken.astimezone().date()].append(backup)
     today = now.astimezone().date()
     rows = []
-    for back in range(DAYS):
-        day = today - timedelta(days=back)
+    for age in range(CALENDAR_DAYS):
+        day = today - timedelta(days=age)
         squares = [_square(texts, backup) for backup in reversed(days.get(day, ()))]
         rows.append(tag("li", tag("time", f"{day:%m-%d}", datetime=f"{day}"), tag("span", squares, class_="squares")))
-        if not any(then < day for then in days):
+        if not any(other < day for other in days):
             break
     return tag("ol", rows, class_="calendar", aria_label=texts("ui.backups.calendar"))
 
@@ -117,4 +130,6 @@ def _calendar(texts: Texts, backups: Sequence[Backup], now: datetime) -> Markup:
 def _square(texts: Texts, backup: Backup) -> Markup:
     label = f"{backup.manifest.taken.astimezone():%H:%M} {texts(f'ui.backups.is-{backup.state}')}"
     href = link("/keys", at=f"backup:{backup.name}")
-    return tag("a", tag("span", label, class_="hidden"), href=href, title=label, class_=f"square {KINDS[backup.state]}")
+    return tag(
+        "a", tag("span", label, class_="hidden"), href=href, title=label, class_=f"square {STYLES[backup.state]}"
+    )

@@ -65,7 +65,7 @@ def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, 
     monkeypatch.setattr(Backups, "stop", lambda _self: None)
     policy = Policy(actions={"space": parse_hours("always")})
     settings = replace(load_settings(context), policy=policy, channels={"hook": Channel(webhook=hook.url)})
-    guard = daemon.Guard(context, settings, Timings(look_s=0.01, second_look_s=0.01))
+    guard = daemon.Guard(context, settings, Timings(check_interval_s=0.01, recheck_s=0.01))
 
     guard.run()
 

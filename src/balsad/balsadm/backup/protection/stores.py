@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hashlib
 import os
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Iterable, Mapping
+from typing import Any, Literal
 
 from balsad.balsadm.backup.archive import Archive, Scope
 from balsad.balsadm.backup.schedule.requirements import has_credentials
@@ -27,9 +27,16 @@ from balsad.balsadm.config.target_kinds import (
 Table = dict[str, Any]
 Flags = Mapping[str, Any]
 """The flags that were given, by name."""
+Store = Mapping[str, Any]
+"""`target` and the settings of its kind, such as `{"target": "s3://backups/prod", "region": "eu-west-1"}`.
+
+A policy has these keys of its first target at its top level, and those of its second target under `copy`.
+"""
+Role = Literal["target", "copy"]
+"""The flag that names the first or the second target."""
 
 
-def open_store(store: Mapping[str, Any], *, patient: bool = True) -> Archive:
+def open_store(store: Store, *, patient: bool = True) -> Archive:
     return Archive(open_target(store["target"], store, os.environ, patient=patient), Scope(0.0, accepts_summary=True))
 
 
@@ -37,26 +44,36 @@ def without_store(table: Mapping[str, Any]) -> Table:
     return {name: value for name, value in table.items() if name not in (*SETTINGS, "target")}
 
 
-def choose_store(flags: Flags, role: str, url: str, previous: Mapping[str, Any], earlier: Mapping[str, Any]) -> Table:
-    """`role` is the flag that names the target. `previous` had this role, and `earlier` is the whole earlier policy."""
+def choose_store(flags: Flags, role: Role, url: str, replaced: Store, old_policy: Mapping[str, Any]) -> Table:
+    """The store for `url`, which takes the place of `replaced`."""
     if role in flags and has_credentials(url):
         raise Problem("protect-secret-url", code=USAGE, flag=role)
-    same = [
-        known for known in (previous, earlier, earlier.get("copy", {})) if is_same_target(url, known.get("target", ""))
-    ]
-    store, kind = {"target": same[0]["target"] if same else normalize_url(url)}, kind_of(url)
-    source = same[0] if same else previous if kind_of_store(previous) in (DIRECTORY, kind) else {}
-    store |= {setting.name: source[setting.name] for setting in kind.settings if setting.name in source}
+    kind = kind_of(url)
+    store = _inherit_settings(url, kind, replaced, known=(replaced, old_policy, old_policy.get("copy", {})))
     options = parse_options(flags.get(f"{role}-option", ()), f"{role}-option", kind)
-    drops_login = role in flags and _has_new_keys(kind, store, earlier if role == "copy" else store)
+    first_target = old_policy if role == "copy" else store
+    drops_login = role in flags and _has_new_keys(kind, store, first_target)
     store = with_options(store, options, f"{role}-option", kind, drops_login=drops_login)
     return store | kind.address_from_environment(store, os.environ)
 
 
-def _has_new_keys(kind: TargetKind, store: Mapping[str, Any], first: Mapping[str, Any]) -> bool:
+def _inherit_settings(url: str, kind: TargetKind, replaced: Store, known: Iterable[Store]) -> Table:
+    """A known target keeps its settings. A new one takes those of `replaced`, unless they are for another service."""
+    for store in known:
+        if is_same_target(url, store.get("target", "")):
+            return {"target": store["target"], **_settings_of(store, kind)}
+    inherited = _settings_of(replaced, kind) if kind_of_store(replaced) in (DIRECTORY, kind) else {}
+    return {"target": normalize_url(url), **inherited}
+
+
+def _settings_of(store: Store, kind: TargetKind) -> Table:
+    return {setting.name: store[setting.name] for setting in kind.settings if setting.name in store}
+
+
+def _has_new_keys(kind: TargetKind, store: Store, first_target: Store) -> bool:
     """Keys in the shell replace those that were saved from there, but never a second target's own."""
     is_saved = any(store.get(own.name, "").endswith(SECRET_SUFFIX) for own in kind.named(Value.SECRET_FILE))
-    is_shared = all(store.get(login[0]) == first.get(login[0]) for login in kind.logins)
+    is_shared = all(store.get(login[0]) == first_target.get(login[0]) for login in kind.logins)
     return is_saved and is_shared and all(own.from_environment(os.environ) for own in kind.credentials)
 
 
