@@ -10,9 +10,11 @@ from pathlib import Path
 import pytest
 
 import balsad
-from tests.promises.names import line
+from balsad._moved import current_path
+from tests.promises.names import line, lines
 
 RELEASED = Path(__file__).with_name("names.txt")
+PUBLIC_PACKAGES = ("balsad.client", "balsad.etcd3", "balsad.testing", "balsad.server.embed", "balsad.errors")
 
 
 def parsed(line: str) -> tuple[tuple[str, str], dict[str, bool]]:
@@ -37,6 +39,15 @@ def test_released_names_import_from_their_old_paths() -> None:
         ]
 
     assert not lost, "\n".join(lost)
+
+
+def test_internal_packages_export_no_new_name() -> None:
+    """An exported name must work for ever. Import a new internal name from its module instead."""
+    released = {(current_path(module), name) for (module, name), _ in map(parsed, RELEASED.read_text().splitlines())}
+    exported = {name for name, _ in map(parsed, lines()) if not name[0].startswith(PUBLIC_PACKAGES)}
+
+    assert exported
+    assert exported - released == set()
 
 
 def test_released_positional_arguments_keep_their_positions() -> None:
