@@ -1,7 +1,18 @@
 """A Kubernetes control plane: three members with mutual TLS, and a model of one kube-apiserver on each.
 
 `kubeload/apiserver` sends the requests. A cell creates the objects, times an API server's first list, runs at a rate
-that both servers sustain, and then writes as fast as possible. docs/PERFORMANCE.md describes the requests.
+that both servers sustain, and then writes as fast as possible.
+
+    Node leases          one guarded update for each node every 10 s
+    Pod replacements     the other writes: 1 create, 7 updates, 1 delete, 2 reads, and 5 Events with a shared lease
+    Clients' lists       a revision read, then a progress request every 100 ms; after 3 s, a list from the store
+    Clients' gets        1.34: a range of one key. 1.38: the same wait as for a list
+    Watches              1.34: with previous values. 1.38: without. A missed event fails the run
+    Consistency checks   in each interval, each API server lists every kind in pages of 10,000
+    Counts               each API server reads the keys of all Events once a minute
+    Compaction           in the middle of each interval, to the revision at its start
+
+The model omits health checks and occasional conflicts.
 """
 
 from __future__ import annotations

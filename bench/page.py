@@ -1,35 +1,25 @@
-"""Write the results of one run into docs/PERFORMANCE.md, its chart and the READMEs: `python -m bench.page run.ndjson`.
+"""Write results of `bench.run` into docs/PERFORMANCE.md and the READMEs: `python -m bench.page run.ndjson`.
 
-The page marks each generated part with `<!-- bench: NAME -->` and `<!-- end -->`. Nothing is written unless all
-published cells were measured on one commit and every row has a sample, so the page never mixes runs.
+Only the tables that have results in the file are replaced, each with its row in the page's list of sources. Nothing is
+written if one of them is incomplete, or would mix commits or interpreters.
 """
 
 from __future__ import annotations
 
-import itertools
-import json
-import math
-import re
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from bench import published
-from bench.chart import bar_chart
-from bench.contenders import COMPILED, ETCD, ROOT, UNCOMPILED
+from bench.contenders import COMPILED, ETCD, UNCOMPILED
+from bench.documents import Documents, Row, RunError, format_ratio, markdown_table, publish, with_range
 from bench.figures import OTHERS
-from bench.kubernetes import SIZES, WRITES_IN_FLIGHT
-from bench.published import Line, Readme
+from bench.kubernetes import WRITES_IN_FLIGHT
+from bench.published import Line
 from bench.stress import POD_BYTES
 
 BUILDS: Final = (UNCOMPILED, COMPILED)
 OTHERS_MAX: Final = 0.2
-PAGE: Final = "docs/PERFORMANCE.md"
-CHART: Final = "docs/images/throughput.svg"
-READMES: Final = tuple(published.README_LABELS)
-NODES_MAX: Final = 5000
-"""The largest cluster that Kubernetes supports."""
 SECONDS_MIN: Final = 15
 """Shorter rounds of throughput do not repeat."""
 KUBERNETES_FIGURES: Final = (
@@ -54,56 +44,31 @@ STRESS_FIGURES: Final = (
     ("CPU time, s", "cpu_s"),
     ("peak anonymous memory, MiB", "peak_anon_mib"),
 )
-_PART: Final = re.compile(r"(<!-- bench: ([\w-]+) -->\n).*?(<!-- end -->)", re.DOTALL)
-
-Row = dict[str, Any]
-"""One line of `bench.run --json`."""
-
-
-class RunError(Exception):
-    """The results are not those of one complete run."""
 
 
 class Run:
     """Results by cell. A cell that was repeated counts with its last result."""
 
-    def __init__(self, lines: Iterable[str]) -> None:
-        """Raises RunError."""
+    def __init__(self, rows: Iterable[Row]) -> None:
         self._cells: dict[tuple[str, int], dict[str, Row]] = {}
-        for row in map(json.loads, lines):
+        for row in rows:
             size = row["conditions"]["control_plane"] if row["group"] == "kubernetes" else row["conditions"]
             key = f"{row['group']}: {row['cell']}", size["pods"]
             self._cells.setdefault(key, {})[row["form"]] = row
-        self.rows = [row for rows_by_build in self._cells.values() for row in rows_by_build.values()]
-        if missing := published.CELLS - {cell for cell, _ in self._cells}:
-            raise RunError("these cells were not measured:\n" + "\n".join(sorted(missing)))
-        for condition in ("commit", "interpreter"):
-            if len(values := {row["conditions"][condition] for row in self.rows}) > 1:
-                raise RunError(f"the results are from several {condition}s: {'; '.join(sorted(values))}")
-        for line in (*published.ONE_MEMBER, *published.THREE_MEMBERS):
-            if self.conditions(line)["seconds"] < SECONDS_MIN:
-                raise RunError(f"{line.cell}: measure it with --seconds {SECONDS_MIN} or more")
 
     def sizes(self, line: Line) -> list[dict[str, Row]]:
         """A cell's rows by build, for each number of pods that it was measured with."""
         return [rows_by_build for (cell, _), rows_by_build in sorted(self._cells.items()) if cell == line.cell]
 
     def results(self, line: Line) -> dict[str, Row]:
-        return self.sizes(line)[0]
+        """Raises RunError."""
+        first, *others = self.sizes(line)
+        if others:
+            raise RunError(f"{line.cell}: the results have several sizes, and its table shows only one")
+        return first
 
     def conditions(self, line: Line) -> Row:
         return _conditions(self.results(line))
-
-    def both_builds(self, line: Line, figure: str) -> list[Row]:
-        """A figure of each build. Raises RunError."""
-        rows_by_build = self.results(line)
-        if rows_by_build.keys() != set(BUILDS):
-            raise RunError(f"{line.cell}: both the compiled and the uncompiled build must be measured")
-        return [rows_by_build[build]["figures"][figure] for build in BUILDS]
-
-    def ratios(self, line: Line, figure: str) -> list[float]:
-        """balsad's figure divided by etcd's, for each build. Raises RunError."""
-        return [result["ratio"] for result in self.both_builds(line, figure)]
 
 
 class Comparison(NamedTuple):
@@ -121,15 +86,27 @@ class Comparison(NamedTuple):
             raise RunError(f"the row {self.label!r} has no sample for the {build} build") from None
         return result
 
-    def is_etcd_ahead(self, build: str) -> bool:
+    def marked(self, build: str, text: str) -> str:
+        """`text`, in bold if etcd has the better median."""
         result = self.result(build)
-        lead: float = result["ours"] - result[ETCD] if result["ratio"] is None else result["ratio"] - 1
-        return lead < 0 if self.figure.endswith("per_s") else lead > 0
+        lead = result["ours"] - result[ETCD] if result["ratio"] is None else result["ratio"] - 1
+        is_etcd_ahead = lead < 0 if self.figure.endswith("per_s") else lead > 0
+        return f"**{text}**" if is_etcd_ahead else text
 
+    def value(self, build: str) -> str:
+        result = self.result(build)
+        return self.marked(build, with_range(result["ours"], result["ours_all"], _number))
 
-class Table(NamedTuple):
-    title: str
-    comparisons: Sequence[Comparison]
+    def etcd_value(self) -> str:
+        result = self.result(COMPILED)
+        return with_range(result[ETCD], result[f"{ETCD}_all"], _number)
+
+    def ratio(self) -> str:
+        """Of the compiled build. If etcd's figure is 0, both figures."""
+        result = self.result(COMPILED)
+        if result["ratio"] is None:
+            return f"{self.value(COMPILED)} : {self.etcd_value()}"
+        return self.marked(COMPILED, format_ratio(result["ratio"], result["ratios"]))
 
 
 def _conditions(rows_by_build: dict[str, Row]) -> Row:
@@ -137,139 +114,17 @@ def _conditions(rows_by_build: dict[str, Row]) -> Row:
     return conditions
 
 
-def markdown_table(heading: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    lines = [f"| {' | '.join(cells)} |" for cells in (heading, *rows)]
-    return "\n".join([lines[0], "|---" * len(heading) + "|", *lines[1:]])
-
-
-def _ratio_table(run: Run, title: str, lines: Sequence[Line]) -> str:
-    def cells(line: Line) -> list[str]:
-        pairs = zip(run.ratios(line, "per_s"), run.ratios(line, "cpu_us"), strict=True)
-        return [line.label, *(f"{throughput:.1f}x, {cpu:.2f}x" for throughput, cpu in pairs)]
-
-    return markdown_table([title, "Uncompiled", "Compiled"], map(cells, lines))
-
-
-def with_range(median: float, samples: Sequence[float], text: Callable[[float], str], unit: str = "") -> str:
-    """`27 (26-29)`, or only the median if the samples do not differ."""
-    low, high = text(min(samples, default=median)), text(max(samples, default=median))
-    return text(median) + unit + ("" if low == high else f" ({low}–{high})")
-
-
-def _value(result: Row, side: str) -> str:
-    return with_range(result[side], result[f"{side}_all"], _number)
-
-
-def _ratio(result: Row, digits: int) -> str:
-    if result["ratio"] is None:
-        return ""
-    return with_range(result["ratio"], result["ratios"], lambda value: f"{value:.{digits}f}", "x")
-
-
-def _value_table(table: Table) -> str:
-    """A table has a column for the uncompiled build if that was measured, and otherwise one for the ratio."""
-    has_both = all(UNCOMPILED in comparison.rows_by_build for comparison in table.comparisons)
-
-    def cells(comparison: Comparison) -> list[str]:
-        compiled = comparison.result(COMPILED)
-        values = [_value(compiled, side) for side in ("ours", ETCD)]
-        if has_both:
-            return [comparison.label, _value(comparison.result(UNCOMPILED), "ours"), *values]
-        return [comparison.label, *values, _ratio(compiled, 2)]
-
-    columns = ["Uncompiled", "Compiled", ETCD] if has_both else ["Compiled", ETCD, "Ratio"]
-    return markdown_table([table.title, *columns], map(cells, table.comparisons))
-
-
-def _etcd_ahead(tables: Iterable[Table]) -> str:
-    rows = []
-    for title, comparisons in tables:
-        for comparison in comparisons:
-            for build in filter(comparison.is_etcd_ahead, comparison.rows_by_build):
-                result = comparison.result(build)
-                rows.append([f"{title}: {comparison.label}", build, _value(result, "ours"), _value(result, ETCD)])
-    return (
-        markdown_table(["Figure", "Build", "balsad", ETCD], rows)
-        if rows
-        else "etcd was ahead in no figure of this run."
-    )
-
-
 def _number(value: float) -> str:
     return f"{value:,.0f}" if value >= 20 or value == int(value) else f"{value:.1f}" if value >= 1 else f"{value:.2f}"
 
 
-def _figure_table(title: str, rows_by_build: dict[str, Row], figures: Iterable[tuple[str, str]]) -> Table:
-    return Table(title, [Comparison(label, rows_by_build, figure) for label, figure in figures])
-
-
-def _describe_control_plane(rows_by_build: dict[str, Row]) -> str:
-    size = _conditions(rows_by_build)["control_plane"]
-    runs = len(Comparison("CPU time", rows_by_build, "cpu_s").result(COMPILED)["ours_all"])
-    return (
-        f"The cluster has {size['pods']:,} pods of 10 kB, {size['nodes']:,} nodes and {size['kinds']} kinds."
-        f" The members' CPU time and the latencies are\nfrom {size['intervals'] * size['interval_s']:g} s at"
-        f" {size['rate']:g} writes per second. Compactions and each API server's full lists repeat every"
-        f" {size['interval_s']:g} s.\n"
-        + (f"Each figure is the median of {runs} runs, with their range." if runs > 1 else "Each column is one run.")
-    )
-
-
-def _larger_control_planes(run: Run) -> list[tuple[str, Table]]:
-    """The description and the table of each Kubernetes cell that was also measured at a larger size."""
-    larger = []
-    for line in published.KUBERNETES:
-        for results in run.sizes(line)[1:]:
-            title = f"{line.label}, {_conditions(results)['control_plane']['pods']:,} pods"
-            larger.append((_describe_control_plane(results), _figure_table(title, results, KUBERNETES_FIGURES)))
-    return larger
-
-
-def _rough(value: float) -> str:
-    """Two significant digits."""
-    return f"{float(f'{value:.2g}'):,.0f}"
-
-
-def _write_costs(run: Run) -> tuple[float, float]:
-    """The leader's CPU time per write in µs, for the compiled build and for etcd."""
-    results = run.results(published.KUBERNETES[0])
-    cost = Comparison("the leader's CPU time per write", results, "leader_cpu_us").result(COMPILED)
-    return cost["ours"], cost[ETCD]
-
-
-def _cores_for_etcd(run: Run) -> int:
-    """The number of cores per member from which etcd is likely to be faster."""
-    ours, theirs = _write_costs(run)
-    return math.floor(theirs / ours) + 1
-
-
-def _sizing(run: Run) -> str:
-    line = published.KUBERNETES[0]
-    ours, theirs = _write_costs(run)
-    writes_per_s = 1e6 / ours
-    per_node = SIZES["medium"].rate / SIZES["medium"].nodes
-    rows = [
-        ["Writes per second that one core serves", _rough(writes_per_s), f"1 s divided by {_number(ours)} µs"],
-        [
-            f"Share of that core for the writes of {NODES_MAX:,} nodes, the most that Kubernetes supports",
-            f"{_rough(100 * NODES_MAX * per_node / writes_per_s)} %",
-            f"At the model's {per_node:g} writes per second for each node",
-        ],
-        [
-            "Cores per member from which etcd is likely to be faster",
-            str(_cores_for_etcd(run)),
-            f"The first whole number above etcd's {_number(theirs)} µs divided by {_number(ours)} µs",
-        ],
-    ]
-    return f"""\
-These are **estimates**, not measurements. They follow from the leader's CPU time per write under {line.label},
-on a core as fast as this machine's.
-
-{markdown_table(["Estimate for the compiled build", "Value", "Method"], rows)}
-
-They assume that the disk and the network keep up, that balsad uses one core, and that etcd spreads its work evenly over
-all cores. Lists and further API servers also need CPU time. A member needs page cache for its database;
-otherwise [the disk limits it](#tested-size)."""
+def _value_table(title: str, comparisons: Sequence[Comparison]) -> str:
+    """A table has a column for the uncompiled build if that was measured, and otherwise one for the ratio."""
+    if all(UNCOMPILED in row.rows_by_build for row in comparisons):
+        rows = [[row.label, *map(row.value, BUILDS), row.etcd_value()] for row in comparisons]
+        return markdown_table([title, "Uncompiled", "Compiled", ETCD], rows)
+    rows = [[row.label, row.value(COMPILED), row.etcd_value(), row.ratio()] for row in comparisons]
+    return markdown_table([title, "Compiled", ETCD, "Ratio"], rows)
 
 
 def _describe_pods(rows_by_build: dict[str, Row]) -> str:
@@ -277,127 +132,124 @@ def _describe_pods(rows_by_build: dict[str, Row]) -> str:
     return f"{pods:,} pods ({pods * POD_BYTES / 2**30:.1f} GiB)"
 
 
-def _value_tables(run: Run) -> dict[str, list[Table]]:
-    """The tables of absolute values, by the name of their part."""
-    keys = f"{run.conditions(published.START)['keys']:,} keys"
-    restarts = [
+def _kubernetes(run: Run) -> str:
+    older, newer = published.KUBERNETES
+    size = run.conditions(older)["control_plane"]
+    if size != run.conditions(newer)["control_plane"]:
+        raise RunError(f"measure {older.label} and {newer.label} with the same --control-plane")
+    rows = []
+    for label, figure in KUBERNETES_FIGURES:
+        first, second = (Comparison(label, run.results(line), figure) for line in (older, newer))
+        rows.append([label, first.value(COMPILED), first.etcd_value(), first.ratio(), second.ratio()])
+    return (
+        f"{size['pods']:,} pods of 10 kB, {size['nodes']:,} nodes and {size['kinds']} kinds;"
+        f" {size['intervals'] * size['interval_s']:g} s at {size['rate']:g} writes per second;"
+        f" compactions and full lists every {size['interval_s']:g} s.\n\n"
+    ) + markdown_table([older.label, "Compiled", ETCD, "Ratio", f"Ratio, {newer.label}"], rows)
+
+
+def _throughput_cell(run: Run, line: Line, build: str) -> str:
+    rate, cpu = (Comparison(line.label, run.results(line), figure) for figure in ("per_s", "cpu_us"))
+    texts = f"{rate.result(build)['ratio']:.1f}x", f"{cpu.result(build)['ratio']:.2f}x"
+    if run.results(line)[build]["conditions"]["seconds"] < SECONDS_MIN:
+        raise RunError(f"{line.cell}: measure it with --seconds {SECONDS_MIN} or more")
+    return f"{rate.marked(build, texts[0])}, {cpu.marked(build, texts[1])}"
+
+
+def _throughput(run: Run) -> str:
+    one, three = (
+        {line.label: [_throughput_cell(run, line, build) for build in BUILDS] for line in lines}
+        for lines in (published.ONE_MEMBER, published.THREE_MEMBERS)
+    )
+    rows = ([label, *one.get(label, ["", ""]), *three.get(label, ["", ""])] for label in one | three)
+    return markdown_table(["Load", "One member, uncompiled", "Compiled", "Three members, uncompiled", "Compiled"], rows)
+
+
+def _latency(run: Run) -> str:
+    loads = (published.PUT, published.NEW_CONNECTIONS)
+    rows = [Comparison(f"p99 of {line.label}, ms", run.results(line), "p99_ms") for line in loads]
+    rows.append(Comparison(published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"))
+    return _value_table("Latency", rows)
+
+
+def _stress(run: Run) -> str:
+    return "\n\n".join(
+        _value_table(
+            f"{published.STRESS.label}, {_describe_pods(results)}",
+            [Comparison(label, results, figure) for label, figure in STRESS_FIGURES],
+        )
+        for results in run.sizes(published.STRESS)
+    )
+
+
+def _restart(run: Run) -> str:
+    rows = [
         Comparison(f"{_describe_pods(results)}, {cache} page cache, s", results, figure)
         for results in run.sizes(published.RESTART)
         for cache, figure in (("warm", "restart_s"), ("cold", "cold_restart_s"))
     ]
-    latencies = [
-        Comparison(f"p99 of {line.label}, ms", run.results(line), "p99_ms")
-        for line in (published.PUT, published.NEW_CONNECTIONS)
-    ]
-    latencies.append(Comparison(published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"))
-    maintenance = [Comparison(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
-    maintenance.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
-    small_writes = [Comparison(line.label, run.results(line), "peak_anon_mib") for line in published.SMALL_WRITES]
-    pauses = [Comparison(line.label, run.results(line), "longest_ms") for line in published.PAUSES]
-    return {
-        "kubernetes": [
-            _figure_table(line.label, run.results(line), KUBERNETES_FIGURES) for line in published.KUBERNETES
-        ],
-        "memory": [Table("Peak anonymous memory under small writes, MiB", small_writes)],
-        "restart": [Table(published.RESTART.label, restarts)],
-        "latency": [Table("Latency", latencies)],
-        "stress": [
-            _figure_table(f"{published.STRESS.label}, {_describe_pods(results)}", results, STRESS_FIGURES)
-            for results in run.sizes(published.STRESS)
-        ],
-        "pauses": [Table(f"Longest response in ms with {keys}, during", pauses)],
-        "maintenance": [Table(f"{keys} of 256 bytes", maintenance)],
-    }
+    return _value_table(published.RESTART.label, rows)
 
 
-def _throughput_tables(run: Run) -> list[Table]:
-    """The values behind the tables of ratios."""
-    return [
-        Table(title, [Comparison(f"{line.label}, {unit}", run.results(line), figure) for line in lines])
-        for title, lines in (("One member", published.ONE_MEMBER), ("Three members", published.THREE_MEMBERS))
-        for unit, figure in (
-            ("requests per s", "per_s"),
-            ("microseconds of CPU per request", "cpu_us"),
-            ("anonymous memory afterwards, MiB", "anon_mib"),
-        )
-    ]
+def _maintenance(run: Run) -> str:
+    rows = [Comparison(line.label, run.results(line), "seconds") for line in published.MAINTENANCE]
+    rows.insert(1, Comparison("anonymous memory after the start, MiB", run.results(published.START), "anon_mib"))
+    return _value_table(f"{run.conditions(published.START)['keys']:,} keys of 256 bytes", rows)
 
 
-def render_parts(run: Run) -> dict[str, str]:
-    """The text of each generated part, by its name. Raises RunError."""
-    conditions = run.conditions(published.PUT)
-    tables = _value_tables(run)
-    larger = _larger_control_planes(run)
-    return {
-        "run": (
-            f"They come from commit `{conditions['commit']}` on {conditions['date']}, with"
-            f" {conditions['rounds']} rounds of {conditions['seconds']:g} s for each throughput cell.\n"
-            f"The interpreter is {conditions['interpreter']}."
-        ),
-        "control-plane": _describe_control_plane(run.results(published.KUBERNETES[0])),
-        "full": "\n\n".join(f"{description}\n\n{_value_table(table)}" for description, table in larger)
-        or "The `full` model, which has the real intervals of Kubernetes, was not measured.",
-        "sizing": _sizing(run),
-        "etcd-ahead": _etcd_ahead(
-            itertools.chain(*tables.values(), (table for _, table in larger), _throughput_tables(run))
-        ),
-        "chart": f"![Throughput as a multiple of etcd's]({CHART.removeprefix('docs/')})",
-        "one-member": _ratio_table(run, "Load on one member", published.ONE_MEMBER),
-        "three-members": _ratio_table(run, "Load on three members, which share the cores", published.THREE_MEMBERS),
-        **{name: "\n\n".join(map(_value_table, part)) for name, part in tables.items()},
-    }
+def _memory(run: Run) -> str:
+    rows = [Comparison(line.label, run.results(line), "peak_anon_mib") for line in published.SMALL_WRITES]
+    return _value_table("Peak anonymous memory under small writes, MiB", rows)
 
 
-def _chart(run: Run) -> str:
-    rows = {line.label: run.ratios(line, "per_s") for line in published.ONE_MEMBER}
-    rows |= {f"3 members: {line.label}": run.ratios(line, "per_s") for line in published.THREE_MEMBERS}
-    return bar_chart("Throughput as a multiple of etcd's, on the same cores", BUILDS, rows)
+class Part(NamedTuple):
+    """Tables that are measured and replaced together."""
+
+    name: str
+    lines: Sequence[Line]
+    tables: Sequence[Callable[[Run], str]]
 
 
-def _readme_parts(run: Run, labels: Readme) -> dict[str, str]:
-    def table(heading: Sequence[str], names: Sequence[str], rows: list[list[str]], result: Row) -> str:
-        titles = [title.format(rounds=len(result["ours_all"])) for title in heading]
-        return markdown_table(titles, ([name, *cells] for name, cells in zip(names, rows, strict=True)))
-
-    figures = run.results(published.KUBERNETES[0])[COMPILED]["figures"]
-    values = [[_value(figures[name], side) for side in ("ours", ETCD)] for name in published.README_KUBERNETES]
-    loads = [run.both_builds(line, "per_s") for line in published.README]
-    ratios = [[_ratio(result, 1) for result in load] for load in loads]
-    return {
-        "kubernetes": table(*labels.kubernetes, values, figures["cpu_s"]),
-        "throughput": table(*labels.throughput, ratios, loads[0][0]),
-    }
+PARTS: Final = (
+    Part("kubernetes", published.KUBERNETES, [_kubernetes]),
+    Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _latency]),
+    Part("stress", [published.STRESS], [_stress]),
+    Part("restart", [published.RESTART], [_restart]),
+    Part("maintenance", published.MAINTENANCE, [_maintenance]),
+    Part("memory", published.SMALL_WRITES, [_memory]),
+)
 
 
-def render(run: Run, root: Path) -> dict[str, str]:
-    """The new content of each file, by its path below `root`. Raises RunError."""
-
-    def fill(name: str, parts: dict[str, str]) -> str:
-        return _PART.sub(lambda match: f"{match[1]}\n{parts[match[2]]}\n\n{match[3]}", (root / name).read_text())
-
-    files = {PAGE: fill(PAGE, render_parts(run)), CHART: _chart(run)}
-    return files | {name: fill(name, _readme_parts(run, labels)) for name, labels in published.README_LABELS.items()}
-
-
-def main(arguments: list[str]) -> int:
-    if len(arguments) != 1:
-        print("usage: python -m bench.page RUN.ndjson", file=sys.stderr)
-        return 2
-    try:
-        run = Run(Path(arguments[0]).read_text().splitlines())
-        files = render(run, ROOT)
-    except (RunError, OSError, json.JSONDecodeError) as error:
-        print(f"bench.page: {error}", file=sys.stderr)
-        return 1
-    for name, text in files.items():
-        (ROOT / name).write_text(text)
-        print(f"wrote {name}")
-    for row in run.rows:
+def _write_part(documents: Documents, run: Run, part: Part) -> None:
+    if missing := [line.cell for line in part.lines if not run.sizes(line)]:
+        raise RunError("\n".join([f"the {part.name} table also needs these cells:", *missing]))
+    rows = [row for line in part.lines for results in run.sizes(line) for row in results.values()]
+    for condition in ("commit", "interpreter"):
+        if len(values := {row["conditions"][condition] for row in rows}) > 1:
+            raise RunError(f"the {part.name} results are from several {condition}s: {'; '.join(sorted(values))}")
+    documents.set_part(part.name, "\n\n".join(table(run) for table in part.tables))
+    runs = {len(result["ours_all"]) for row in rows for result in row["figures"].values()}
+    documents.set_source(part.name.capitalize(), rows[0]["conditions"], " or ".join(map(str, sorted(runs))))
+    for row in rows:
         if row[OTHERS] > OTHERS_MAX:
             cell = f"{row['group']}: {row['cell']} ({row['form']})"
             print(f"warning: other processes used {row[OTHERS]:.2f} cores during {cell}", file=sys.stderr)
-    return 0
+
+
+def render(rows: Iterable[Row]) -> Documents:
+    """Raises RunError."""
+    run, documents = Run(rows), Documents()
+    parts = [part for part in PARTS if any(map(run.sizes, part.lines))]
+    if not parts:
+        raise RunError("the file has no published cell; `make bench ARGS='--published --list'` lists them")
+    for part in parts:
+        _write_part(documents, run, part)
+    for (line, figure), headline in published.HEADLINES.items():
+        if run.sizes(line):
+            result = Comparison(line.label, run.results(line), figure).result(COMPILED)
+            documents.set_headline(headline, result["ratio"], result["ratios"])
+    return documents
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    sys.exit(publish("bench.page", sys.argv[1:], render))

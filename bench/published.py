@@ -14,7 +14,6 @@ class Line(NamedTuple):
 _100: Final = "100 clients on 10 connections"
 _1000: Final = "1000 clients on 100 connections"
 _GET: Final = "linearizable range of one key"
-_PROBE: Final = "large: one-key range every 5 ms under puts"
 _TXN: Final = "txn (compare, put, range)"
 
 PUT: Final = Line("put, 100 clients", f"single: put, {_100}")
@@ -47,12 +46,6 @@ THREE_MEMBERS: Final = (
 FAILOVER: Final = Line(
     "pause of puts when the leader of three members is killed, s", "cluster: the leader is killed under puts"
 )
-PAUSES: Final = (
-    Line("nothing else", _PROBE),
-    Line("a compaction", f"{_PROBE} and a compaction"),
-    Line("`etcdctl snapshot save`", f"{_PROBE} and a snapshot save"),
-    Line("a defragmentation", f"{_PROBE} and a defragmentation"),
-)
 START: Final = Line("start, s", "large: start-up until healthy")
 MAINTENANCE: Final = (
     START,
@@ -73,43 +66,39 @@ RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
 
-class Readme(NamedTuple):
-    """The labels of a README's two tables, each with its heading first."""
+class Headline(NamedTuple):
+    """A row of the READMEs' table. Each text is in English and in Chinese."""
 
-    kubernetes: tuple[tuple[str, ...], tuple[str, ...]]
-    throughput: tuple[tuple[str, ...], tuple[str, ...]]
+    label: tuple[str, str]
+    winner_below_1: tuple[str, str]
+    winner_above_1: tuple[str, str]
 
 
-README_KUBERNETES: Final = ("write_p99_ms", "cpu_s", "leader_cpu_us")
-"""The figures of the first Kubernetes profile that the READMEs show."""
-README: Final = (PUT, GET, TLS_PUT)
-README_LABELS: Final = {
-    "README.md": Readme(
-        (
-            ("Kubernetes, median of {rounds} runs (range)", "Compiled", "etcd"),
-            (
-                "p99 of writes, ms",
-                "CPU time of the members, s",
-                "the leader's CPU time per write, with 200 writes in flight, µs",
-            ),
-        ),
-        (("Load, median of {rounds} runs (range)", "Uncompiled", "Compiled"), tuple(line.label for line in README)),
+_BALSAD: Final = ("balsad", "balsad")
+_ETCD: Final = ("etcd", "etcd")
+_BALSADM: Final = ("balsadm", "balsadm")
+_SCRIPT: Final = ("the script", "脚本")
+HEADLINES: Final = {
+    (KUBERNETES[0], "cpu_s"): Headline(
+        ("CPU time under simulated Kubernetes 1.34", "模拟 Kubernetes 1.34 负载下的 CPU 时间"), _BALSAD, _ETCD
     ),
-    "README.zh.md": Readme(
-        (
-            ("Kubernetes，{rounds} 次运行的中位数（范围）", "已编译", "etcd"),
-            (
-                "写入延迟的 p99（ms）",
-                "所有成员的 CPU 时间（秒）",
-                "200 个并发写入时 leader 每次写入的 CPU 时间（µs）",
-            ),
-        ),
-        (("负载，{rounds} 次运行的中位数（范围）", "未编译", "已编译"), ("put", "读取单个键", "通过 TLS 的 put")),
+    (PUT, "per_s"): Headline(
+        ("Puts per second, one member, 100 clients", "每秒 put 数（单成员，100 个客户端）"), _ETCD, _BALSAD
     ),
+    (SMALL_WRITES[0], "peak_anon_mib"): Headline(("Memory under small writes", "小写入负载下的内存"), _BALSAD, _ETCD),
 }
+"""By cell and figure."""
+RECOVERY_HEADLINES: Final = {
+    ("restore-file", 4.0): Headline(("Time to restore 4 GiB", "恢复 4 GiB 的用时"), _BALSADM, _SCRIPT),
+    ("member-outage", 4.0): Headline(
+        ("Time to repair a lost member of 4 GiB", "修复丢失的成员（4 GiB）的用时"), _BALSADM, _SCRIPT
+    ),
+    ("backup", 4.0): Headline(("Time to back up and test 4 GiB", "备份并验证 4 GiB 的用时"), _BALSADM, _SCRIPT),
+}
+"""By row of `bench.recovery` and size in GiB."""
 
 CELLS: Final = frozenset(
     line.cell
-    for lines in (ONE_MEMBER, THREE_MEMBERS, PAUSES, MAINTENANCE, KUBERNETES, SMALL_WRITES, (FAILOVER, RESTART, STRESS))
+    for lines in (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, KUBERNETES, SMALL_WRITES, (FAILOVER, RESTART, STRESS))
     for line in lines
 )

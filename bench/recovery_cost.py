@@ -16,6 +16,7 @@ from datetime import date
 from pathlib import Path
 from typing import Final
 
+from balsad import __version__
 from bench.connection import LoadError
 from bench.contenders import ROOT
 
@@ -142,7 +143,7 @@ def _describe(cost: Cost) -> str:
 def print_result(row: str, gib: float, build: str, etcd: str, by_hand: Cost, ours: Cost) -> None:
     """As a line of JSON on standard output, and as text on standard error."""
     commit = subprocess.run(["git", "-C", ROOT, "rev-parse", "--short=8", "HEAD"], capture_output=True, text=True)
-    conditions = {"commit": commit.stdout.strip(), "date": f"{date.today()}", "etcd": etcd}
+    conditions = {"version": __version__, "commit": commit.stdout.strip(), "date": f"{date.today()}", "etcd": etcd}
     result = {"row": row, "gib": gib, "build": build, "by_hand": asdict(by_hand), "ours": asdict(ours)}
     print(json.dumps(result | {"conditions": conditions}), flush=True)
     bound = "within" if is_within_bound(by_hand.service_s, ours.service_s) else "OUTSIDE"

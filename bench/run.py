@@ -24,6 +24,7 @@ from pathlib import Path
 
 import pytest
 
+from balsad import __version__
 from bench import (
     cluster,
     h2load,
@@ -146,6 +147,7 @@ def describe_conditions(options: argparse.Namespace) -> dict[str, object]:
         command = ["git", "rev-parse", "--short", "HEAD"]
         commit = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.strip()
     return {
+        "version": __version__,
         "commit": commit,
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "interpreter": describe_interpreter(),

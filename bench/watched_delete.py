@@ -25,9 +25,11 @@ from balsad.server.proto import rpc_pb2 as rpc
 from bench import contenders, store
 from bench.background import background
 from bench.connection import LoadError, call
-from bench.contenders import COMPILED, ETCD, FLAGS, ROOT, UNCOMPILED, Contender
+from bench.contenders import COMPILED, ETCD, FLAGS, UNCOMPILED, Contender
 from bench.cpu import Meter
-from bench.page import OTHERS_MAX, PAGE, markdown_table
+from bench.documents import PAGE, Documents, markdown_table
+from bench.page import OTHERS_MAX
+from bench.run import describe_conditions, parse_arguments
 from bench.workloads import large_key
 from tests.kit.clusters.clusters import Cluster, cluster
 
@@ -115,11 +117,13 @@ def run(servers: list[Contender], keys: int, rounds: int, directory: Path) -> di
 
 def render(results: dict[str, list[Result]], keys: int) -> str:
     def spread(field: str, digits: int) -> list[str]:
-        columns = [[getattr(result, field) for result in runs] for runs in results.values()]
-        return [
-            f"{statistics.median(values):.{digits}f} ({min(values):.{digits}f}\N{EN DASH}{max(values):.{digits}f})"
-            for values in columns
-        ]
+        columns = {build: [getattr(result, field) for result in runs] for build, runs in results.items()}
+        cells = []
+        for values in columns.values():
+            median = statistics.median(values)
+            text = f"{median:.{digits}f} ({min(values):.{digits}f}\N{EN DASH}{max(values):.{digits}f})"
+            cells.append(f"**{text}**" if median > statistics.median(columns.get(ETCD, values)) else text)
+        return cells
 
     rounds = min(map(len, results.values()))
     builds = [build if build == ETCD else build.capitalize() for build in results]
@@ -157,8 +161,10 @@ def main(arguments: list[str]) -> int:
         if others > OTHERS_MAX:
             print(f"bench.watched_delete: not written, as other processes used {others:.2f} cores", file=sys.stderr)
             return 1
-        page = ROOT / PAGE
-        page.write_text(_PART.sub(lambda match: f"{match[1]}\n{table}\n\n{match[2]}", page.read_text()))
+        documents = Documents()
+        documents.texts[PAGE] = _PART.sub(lambda match: f"{match[1]}\n{table}\n\n{match[2]}", documents.texts[PAGE])
+        documents.set_source("Pauses", describe_conditions(parse_arguments([])), str(options.rounds))
+        documents.save()
     return 3 if any(result.elections for build in results.keys() - {ETCD} for result in results[build]) else 0
 
 

@@ -11,11 +11,13 @@ from pathlib import Path
 import pytest
 
 from balsad.testing import Member
+from bench.documents import Documents
+from bench.published import RECOVERY_HEADLINES
+from bench.recovery_page import LABELS
 from tests.kit.balsadm.demo import running_demo
 
 ROOT = Path(__file__).resolve().parents[3]
 PAGES = ("README.md", "README.zh.md")
-RANGE = r"(?: \([\d,.]+–[\d,.]+\))?"
 
 
 def _blocks(page: str, kind: str) -> list[str]:
@@ -26,7 +28,8 @@ def test_both_languages_show_the_same_commands_and_sections() -> None:
     english, chinese = ((ROOT / page).read_text() for page in PAGES)
 
     assert _blocks("README.md", "python") == _blocks("README.zh.md", "python")
-    assert _blocks("README.md", "console")[1:] == _blocks("README.zh.md", "console")[1:]
+    commands = [re.sub(r" +# .*", "", "".join(_blocks(page, "console"))) for page in PAGES]
+    assert commands[0] == commands[1]
     assert english.count("\n## ") == chinese.count("\n## ")
     assert english.count("\n|") == chinese.count("\n|")
 
@@ -51,7 +54,14 @@ def test_the_repair_prints_the_documented_output(tmp_path: Path) -> None:
         for part in block.split("$ ")[1:]:
             command, _, shown = part.partition("\n")
             printed = demo.shell(f"{command} 2>&1").stdout
-            assert re.match(".*".join(map(re.escape, shown.split("..."))), printed, re.DOTALL), printed
+            expected = _stable_lines(shown)
+            assert [line for line in _stable_lines(printed) if line in expected] == expected, printed
+
+
+def _stable_lines(output: str) -> list[str]:
+    """Without what differs between runs: paths, durations, the leader, waits and the guard's last report."""
+    lines = re.sub(r"/\S+|(?<=done), .*|leader m\d", "", output).splitlines()
+    return [line for line in lines if not line.startswith(("Waiting for", "Backups "))]
 
 
 @pytest.mark.slow
@@ -64,29 +74,21 @@ def test_the_program_prints_the_value() -> None:
     assert (done.returncode, done.stdout) == (0, "b'hello'\n"), done.stderr
 
 
-def test_the_figures_are_those_of_the_performance_page() -> None:
-    english, chinese = (
-        re.findall(rf"^\| (.+) \| ([\d.]+x){RANGE} \| ([\d.]+x){RANGE} \|$", _text(page), re.MULTILINE)
-        for page in PAGES
-    )
-    performance = _text("docs/PERFORMANCE.md")
+def test_the_headline_figures_are_those_of_the_performance_page() -> None:
+    documents = Documents()
+    english, chinese = (re.findall(r"\| ([\d.]+)x( \S+)? \|", documents.part("headlines", page)) for page in PAGES)
+    cpu, puts, memory, *repairs = (float(median) for median, _ in english)
 
-    assert english
-    assert [row[1:] for row in english] == [row[1:] for row in chinese]
-    for load, uncompiled, compiled in english:
-        assert re.search(rf"^\| {load} \| {uncompiled}, \S+ \| {compiled}, \S+ \|$", performance, re.MULTILINE), load
+    def first_row(part: str, label: str) -> dict[str, float]:
+        """The first number of each cell, by the heading of its column; the first column with a heading counts."""
+        rows = [line.strip("| ").split(" | ") for line in documents.part(part).splitlines() if line.startswith("| ")]
+        cells = zip(rows[0][1:], next(row for row in rows if row[0].startswith(label))[1:], strict=True)
+        return {heading: float(re.findall(r"\d+\.?\d*", cell)[0]) for heading, cell in reversed(list(cells))}
 
-
-def test_the_kubernetes_figures_are_those_of_the_performance_page() -> None:
-    english, chinese = (
-        re.findall(rf"^(\| .+ )(\| [\d,.]+{RANGE} \| [\d,.]+{RANGE} \|)$", _text(page), re.MULTILINE) for page in PAGES
-    )
-
-    assert english
-    assert [values for _, values in english] == [values for _, values in chinese]
-    for label, values in english:
-        assert label + values in _text("docs/PERFORMANCE.md")
-
-
-def _text(page: str) -> str:
-    return (ROOT / page).read_text()
+    assert english == chinese
+    assert cpu == first_row("kubernetes", "CPU time")["Ratio"]
+    assert puts == pytest.approx(first_row("throughput", "put, 100 clients")["Compiled"], abs=0.05)
+    used = first_row("memory", "one member")
+    assert memory == pytest.approx(used["Compiled"] / used["etcd"], rel=0.1)
+    rows = [first_row("recovery", f"{gib:g} GiB: {LABELS[name]}") for name, gib in RECOVERY_HEADLINES]
+    assert repairs == pytest.approx([row["Ratio"] for row in rows], abs=0.06)

@@ -1,14 +1,13 @@
-"""The performance page, its chart and the READMEs are written from one complete run."""
+"""Results replace their own tables in the performance page, and their rows in the READMEs."""
 
 from __future__ import annotations
 
 import json
-from xml.etree import ElementTree
 
 import pytest
 
 from bench import page, published
-from bench.contenders import ROOT
+from bench.documents import READMES, Documents, RunError, publish
 from bench.figures import FIGURES, Row
 from bench.report import json_line
 from bench.run import describe_conditions, parse_arguments, select_cells
@@ -16,119 +15,104 @@ from bench.run import describe_conditions, parse_arguments, select_cells
 CONDITIONS = describe_conditions(parse_arguments(["--seconds=15"]))
 
 
-def result(cell: str, build: str, ours: float, **conditions: object) -> str:
-    """A line of a run in which each of etcd's figures is 100."""
+def result(cell: str, *ours: float, build: str = "compiled", **conditions: object) -> dict:
+    """A cell with one run for each of `ours`, in which each of etcd's figures is 100."""
     group, _, name = cell.partition(": ")
-    row = Row(group, name, build, [dict.fromkeys(FIGURES, ours)], [dict.fromkeys(FIGURES, 100.0)], ())
-    return json_line(row, CONDITIONS | conditions)
+    samples = [dict.fromkeys(FIGURES, value) for value in ours]
+    row = Row(group, name, build, samples, [dict.fromkeys(FIGURES, 100.0)] * len(ours), ())
+    return json.loads(json_line(row, CONDITIONS | conditions))
 
 
-def complete_run() -> list[str]:
+def complete_run() -> list[dict]:
     builds = (("uncompiled", 770.0), ("compiled", 880.0))
-    return [result(cell, build, ours) for cell in sorted(published.CELLS) for build, ours in builds]
+    return [result(cell, ours, build=build) for cell in sorted(published.CELLS) for build, ours in builds]
 
 
-def test_every_published_cell_can_be_measured() -> None:
+def test_every_published_cell_can_be_measured_and_has_a_table() -> None:
     assert {f"{cell.group}: {cell.name}" for cell in select_cells(parse_arguments(["--published"]))} == published.CELLS
+    assert {line.cell for part in page.PARTS for line in part.lines} == published.CELLS
 
 
-def test_page_chart_and_readmes_show_the_run() -> None:
-    files = page.render(page.Run(complete_run()), ROOT)
+def test_a_complete_run_replaces_every_row_in_place() -> None:
+    before, after = Documents(), page.render(complete_run())
 
-    assert files[page.PAGE].count("| put, 100 clients | 7.7x, 7.70x | 8.8x, 8.80x |") == 2
-    assert files[page.PAGE].count("| p99 of writes, ms | 770 | 880 | 100 |") == 2
-    assert [files[name].count("| 7.7x | 8.8x |") for name in page.READMES] == [len(published.README)] * 2
-    assert [files[name].count("| 880 | 100 |") for name in page.READMES] == [len(published.README_KUBERNETES)] * 2
-    assert CONDITIONS["interpreter"] in files[page.PAGE]
-    texts = [element.text for element in ElementTree.fromstring(files[page.CHART])]
-    assert texts.count("8.8x") == len(published.ONE_MEMBER + published.THREE_MEMBERS)
-
-
-def test_headline_figures_are_medians_with_their_range() -> None:
-    group, _, name = published.KUBERNETES[0].cell.partition(": ")
-    ours, theirs = ([dict.fromkeys(FIGURES, value) for value in values] for values in ((90, 40, 50), (100, 100, 100)))
-    line = json_line(Row(group, name, "compiled", ours, theirs, ()), CONDITIONS)
-    others = [other for other in complete_run() if json.loads(other)["cell"] != name]
-
-    files = page.render(page.Run([*others, line]), ROOT)
-
-    for text in (files[page.PAGE], *(files[name] for name in page.READMES)):
-        assert "| 50 (40–90) | 100 |" in text
-    assert "| 0.50x (0.40–0.90) |" in files[page.PAGE]
-    assert "median of 3 runs" in files[page.PAGE]
+    assert "| put, 100 clients |" + " 7.7x, **7.70x** | 8.8x, **8.80x** |" * 2 in after.part("throughput")
+    assert "| p99 of writes, ms | **880** | 100 | **8.80x** | **8.80x** |" in after.part("kubernetes")
+    assert after.part("sources").count("\n") == before.part("sources").count("\n")
+    for path in READMES:
+        headlines = after.part("headlines", path)
+        assert (headlines.count("| 8.8x | etcd |"), headlines.count("| 8.8x | balsad |")) == (2, 1)
+        assert headlines.count("\n") == before.part("headlines", path).count("\n")
 
 
-def test_sizing_follows_from_the_cost_per_write() -> None:
-    run = page.Run([*complete_run(), result(published.KUBERNETES[0].cell, "compiled", 40.0)])
+def test_a_partial_run_replaces_only_its_table_and_its_source() -> None:
+    source = {"version": "9.9", "commit": "abc", "interpreter": "CPython 4"}
 
-    values = [line.split(" | ")[1] for line in page.render_parts(run)["sizing"].splitlines() if line.startswith("| ")]
-    assert values[1:] == ["25,000", "5 %", "3"]
+    before, after = Documents(), page.render(result(line.cell, 7, 7, **source) for line in published.SMALL_WRITES)
 
-
-def test_leads_of_etcd_and_other_tables_show_the_range() -> None:
-    group, _, name = published.RESTART.cell.partition(": ")
-    ours, theirs = ([dict.fromkeys(FIGURES, value) for value in values] for values in ((90, 140, 150), (100, 100, 100)))
-
-    parts = page.render_parts(
-        page.Run([*complete_run(), json_line(Row(group, name, "compiled", ours, theirs, ()), CONDITIONS)])
-    )
-
-    assert "| 140 (90–150) | 100 |" in parts["restart"]
-    assert "| 140 (90–150) | 100 |" in parts["etcd-ahead"]
+    assert [part.name for part in page.PARTS if before.part(part.name) != after.part(part.name)] == ["memory"]
+    sources = zip(before.part("sources").splitlines(), after.part("sources").splitlines(), strict=True)
+    assert [new for old, new in sources if old != new] == ["| Memory | 2 | 9.9 (`abc`) | CPython 4 |"]
 
 
-def test_full_model_is_shown_beside_the_default_one_only_if_it_was_measured() -> None:
-    size = describe_conditions(parse_arguments(["--control-plane=full"]))["control_plane"]
-    full = result(published.KUBERNETES[0].cell, "compiled", 123.0, control_plane=size)
+@pytest.mark.parametrize(
+    ("highest", "row", "headline"),
+    [
+        (90, "| 50 (40–90) | 100 | 0.50x (0.40–0.90) |", "| 0.50x (0.40–0.90) | balsad |"),
+        (100, "| 50 (40–100) | 100 | 0.50x (0.40–1.00), tie |", "| 0.50x (0.40–1.00) | tie |"),
+    ],
+)
+def test_a_ratio_is_a_tie_if_its_range_includes_1(highest: float, row: str, headline: str) -> None:
+    documents = page.render(result(line.cell, highest, 40, 50) for line in published.KUBERNETES)
 
-    without, parts = (page.render_parts(page.Run([*lines, *complete_run()])) for lines in ([], [full]))
+    assert row in documents.part("kubernetes")
+    assert headline in documents.part("headlines", "README.md")
 
-    assert "was not measured" in without["full"]
-    assert "| CPU time of the members, s | 123 | 100 | 1.23x |" in parts["full"]
-    assert "| Kubernetes 1.34, 30,000 pods: CPU time of the members, s | compiled | 123 | 100 |" in parts["etcd-ahead"]
-    assert parts["kubernetes"] == without["kubernetes"]
+
+def test_a_lower_rate_is_marked_as_a_loss_and_a_lower_cost_is_not() -> None:
+    lines = page.render([result(published.STRESS.cell, 50)]).part("stress").splitlines()
+
+    assert [line for line in lines if "**" in line] == ["| completed updates per s | **50** | 100 | **0.50x** |"]
 
 
 def test_another_database_size_gets_its_own_rows() -> None:
-    large = result(published.RESTART.cell, "compiled", 5.0, pods=1_400_000)
+    cell = published.RESTART.cell
 
-    text = page.render_parts(page.Run([*complete_run(), large]))["restart"]
+    text = page.render([result(cell, 8), result(cell, 5, pods=1_400_000)]).part("restart")
 
     assert "| 1,400,000 pods (7.8 GiB), cold page cache, s | 5 | 100 | 0.05x |" in text
-    assert "| 150,000 pods (0.8 GiB), cold page cache, s | 880 | 100 | 8.80x |" in text
+    assert "| 150,000 pods (0.8 GiB), cold page cache, s | 8 | 100 | 0.08x |" in text
 
 
-def test_page_lists_lower_rates_and_higher_costs_as_leads_of_etcd() -> None:
-    lower = [result(row.cell, "compiled", 50.0) for row in (published.KUBERNETES[0], published.ONE_MEMBER[0])]
-
-    lines = page.render_parts(page.Run([*complete_run(), *lower]))["etcd-ahead"].splitlines()
-
-    [lead] = [line for line in lines if line.endswith("| compiled | 50 | 100 |")]
-    assert published.ONE_MEMBER[0].label in lead
-    assert "| Kubernetes 1.38: p99 of writes, ms | compiled | 880 | 100 |" in lines
-    assert "| One member: put, 100 clients, anonymous memory afterwards, MiB | compiled | 880 | 100 |" in lines
-    assert "| Peak anonymous memory under small writes, MiB: one member | compiled | 880 | 100 |" in lines
-
-
-def test_short_rounds_are_refused() -> None:
-    with pytest.raises(page.RunError, match="--seconds 15"):
-        page.Run([*complete_run(), result(published.PUT.cell, "uncompiled", 1.0, seconds=1)])
+@pytest.mark.parametrize(
+    ("conditions", "reason"),
+    [
+        ({"seconds": 1}, "--seconds 15"),
+        ({"commit": "another"}, "several commits"),
+        ({"interpreter": "another"}, "several interpreters"),
+        ({"pods": 1}, "several sizes"),
+    ],
+)
+def test_a_table_with_a_result_of_other_conditions_is_refused(conditions: dict, reason: str) -> None:
+    with pytest.raises(RunError, match=reason):
+        page.render([*complete_run(), result(published.PUT.cell, 1, **conditions)])
 
 
-def test_row_without_a_sample_is_refused() -> None:
-    row = json.loads(result(published.KUBERNETES[0].cell, "compiled", 5.0))
+def test_a_row_without_a_sample_is_refused() -> None:
+    row = result(published.KUBERNETES[0].cell, 5)
     del row["figures"]["progress_p99_ms"]
 
-    with pytest.raises(page.RunError, match="progress response"):
-        page.render(page.Run([*complete_run(), json.dumps(row)]), ROOT)
+    with pytest.raises(RunError, match="progress response"):
+        page.render([*complete_run(), row])
 
 
-def test_incomplete_run_is_refused() -> None:
-    with pytest.raises(page.RunError, match="the leader is killed"):
-        page.Run(line for line in complete_run() if "killed" not in json.loads(line)["cell"])
+def test_an_incomplete_table_is_refused() -> None:
+    with pytest.raises(RunError, match="the leader is killed"):
+        page.render(row for row in complete_run() if "killed" not in row["cell"])
 
 
-@pytest.mark.parametrize("condition", ["commit", "interpreter"])
-def test_results_of_two_commits_or_interpreters_are_refused(condition: str) -> None:
-    with pytest.raises(page.RunError, match=f"several {condition}s"):
-        page.Run([*complete_run(), result(published.PUT.cell, "compiled", 1.0, **{condition: "another"})])
+@pytest.mark.parametrize("content", ["", "{}", "{"])
+def test_a_file_without_results_is_an_error(content: str, tmp_path) -> None:
+    (tmp_path / "run.ndjson").write_text(content)
+
+    assert publish("bench.page", [str(tmp_path / "run.ndjson")], page.render) == 1

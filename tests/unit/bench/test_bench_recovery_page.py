@@ -1,68 +1,43 @@
-"""The recovery benchmark's table and headline come from one complete run."""
+"""Results of the recovery benchmark replace their own rows in the performance page and the READMEs."""
 
-import json
-import re
 from dataclasses import asdict
 
 import pytest
 
 from bench import recovery, recovery_page
-from bench.contenders import ROOT
-from bench.page import PAGE, READMES, RunError
+from bench.documents import READMES, Documents, RunError
 from bench.recovery_cost import Cost
 
 
-def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> str:
+def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> dict:
     ours = Cost(service_s=seconds, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
     by_hand = Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
     fields = {"row": row, "gib": gib, "build": "compiled", "ours": asdict(ours), "by_hand": asdict(by_hand)}
-    return json.dumps(fields | {"conditions": {"commit": commit, "date": "2026-01-01", "etcd": "3.7.5"}})
+    return fields | {"conditions": {"version": "9.9", "commit": commit, "etcd": "3.7.5"}}
 
 
-def test_page_and_readmes_show_the_run() -> None:
-    files = recovery_page.render(recovery_page.read_results(map(result, recovery.ROWS)), ROOT)
+def test_every_row_shows_its_median_its_range_and_its_version() -> None:
+    documents = recovery_page.render(result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS)
 
-    line = "| 77.0 (88.0) | 0.88x | 90.0 (80.0) | 16.0 (12.0) | 300 (30) | 4.0 (0.0) |"
-    assert files[PAGE].count(line) == len(recovery.ROWS)
-    for name in READMES:
-        headline = files[name].partition("<!-- bench-recovery -->")[2].partition("<!-- end -->")[0]
-        assert (headline.count(" 77 "), headline.count(" 88 ")) == (2, 2)
-
-
-def test_repeated_rows_show_their_median_and_range() -> None:
-    lines = [result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS]
-
-    files = recovery_page.render(recovery_page.read_results(lines), ROOT)
-
-    assert files[PAGE].count("| 3 | 66.0 (88.0) | 0.75x (0.50–1.50) |") == len(recovery.ROWS)
-    assert [files[name].count("| 66 (44–132) s | 88 s |") for name in READMES] == [2, 2]
+    times = "| 3 | 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
+    line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9 (`abc`), 3.7.5 |"
+    assert documents.part("recovery").count(line) == len(recovery.ROWS)
+    for path, tie in zip(READMES, ("tie", "持平"), strict=True):
+        assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 3
+        assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")
 
 
-def test_headline_is_from_the_largest_size_that_has_its_rows() -> None:
-    lines = [result(row, gib=0.4) for row in recovery.ROWS]
-    lines += [result("restore-file", seconds=55), result("member", seconds=55), result("backup", gib=8)]
+def test_a_partial_run_replaces_only_its_rows() -> None:
+    results = [result("member-outage", gib=0.4), result("backup", gib=1) | {"build": "compiled, in pods"}]
 
-    files = recovery_page.render(recovery_page.read_results(lines), ROOT)
+    before, after = (
+        "".join(files.texts.values()).splitlines() for files in (Documents(), recovery_page.render(results))
+    )
 
-    assert [files[name].count("| 55 s | 88 s |") for name in READMES] == [2, 2]
-
-
-def test_each_table_names_its_commit() -> None:
-    lines = [*map(result, recovery.ROWS), result("member", gib=0.4, commit="other")]
-
-    text = recovery_page.render(recovery_page.read_results(lines), ROOT)[PAGE]
-
-    assert re.findall(r"Commit `(\w+)`.*\n\n\| ([\d.]+) GiB", text) == [("abc", "4"), ("other", "0.4")]
+    changed = [new.split(" | ")[0] for old, new in zip(before, after, strict=True) if old != new]
+    assert changed == ["| 0.4 GiB: `recover` alone, after a lost member", "| 1 GiB, in pods: `backup run`"]
 
 
-def test_headline_rows_with_different_numbers_of_runs_are_refused() -> None:
-    with pytest.raises(RunError, match="same number of runs"):
-        recovery_page.render(recovery_page.read_results(map(result, (*recovery.ROWS, "member"))), ROOT)
-
-
-@pytest.mark.parametrize(("last", "reason"), [({"gib": 0.4}, "all rows"), ({"commit": "other"}, "several commits")])
-def test_a_mixed_run_is_refused(last: dict, reason: str) -> None:
-    lines = [*map(result, recovery.ROWS[:-1]), result(recovery.ROWS[-1], **last)]
-
-    with pytest.raises(RunError, match=reason):
-        recovery_page.render(recovery_page.read_results(lines), ROOT)
+def test_a_row_from_several_commits_is_refused() -> None:
+    with pytest.raises(RunError, match="several commits"):
+        recovery_page.render([result("member"), result("member", commit="other")])
