@@ -47,7 +47,7 @@ def say_backups(context: Context, began: float) -> None:
     status = output.advice("balsadm status")
     try:
         archive = context.backups.recent_archive(patient=False)
-        load_catalog(archive)  # lists the target
+        catalog = load_catalog(archive)  # lists the target
         records = read_guards(archive.target, cluster.name, archive.items)
         guards = [guard for guard in records if guard.role == Role.ACTIVE]
         cluster_id = context.session.cluster_id() if guards else ""
@@ -56,7 +56,9 @@ def say_backups(context: Context, began: float) -> None:
         return
     guard = max(guards, key=lambda record: record.time, default=None)
     is_here = guard is not None and guard.host == socket.gethostname() and guard.is_running(time.time())
-    if guard and (is_here or guard.time > began) and not guard.error and guard.cluster_id == cluster_id:
+    # A guard records no ID if its cluster file has none. The newest timeline then shows which cluster it backs up.
+    stored_id = next((own.timeline.cluster_id for own in reversed(catalog.timelines) if cluster.name in own.names), "")
+    if guard and (is_here or guard.time > began) and not guard.error and (guard.cluster_id or stored_id) == cluster_id:
         output.say("recover.backups-work", host=guard.host)
     elif jobs and not any(job_findings(cluster)):
         output.say("recover.backups-installed", unit=jobs[0].unit, command=status)
