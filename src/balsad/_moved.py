@@ -313,6 +313,9 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "cli.kubernetes.k8s_delete": {
             "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
         },
+        "guard.history": {"Facts": "guard.history:ClusterView"},
+        "guard.rules": {"Situation": "guard.rules:RuleInputs"},
+        "survey.data.histories": {"Verdict": "survey.data.histories:Match"},
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
         "survey.data.lost_writes": {

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
-from balsad.balsadm.guard.history import Facts, History, Member, Timings, observe
+from balsad.balsadm.guard.history import ClusterView, History, Member, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Result
 from balsad.balsadm.guard.rules import ACTIONS, MEMBER, Decision, Policy, decide, parse_hours
 from tests.kit.fakes.shared_target import SharedTarget
@@ -147,7 +147,7 @@ class World:
 
     # ---- a guard
 
-    def facts(self, guard: Guard) -> Facts | None:
+    def facts(self, guard: Guard) -> ClusterView | None:
         alive = [server for server in self.servers if server.state != "dead"]
         seen = [server for server in alive if guard.number not in server.cut_from]
         if not seen:
@@ -167,7 +167,7 @@ class World:
         ]
         if self.joining:
             members.append(Member(name="new", id="999", is_learner=True))
-        return Facts(
+        return ClusterView(
             members=tuple(members),
             has_leader=2 * len(alive) > len(self.servers),
             is_full=self.is_full,
@@ -205,7 +205,7 @@ class World:
         entry = Entry(event=Event.END, at=now, by=guard.runner, act=journal.open, result=result)
         return log.append(journal, entry) or log.read()
 
-    def begin(self, guard: Guard, log: ActionLog, facts: Facts, journal: LogState, now: float) -> None:
+    def begin(self, guard: Guard, log: ActionLog, facts: ClusterView, journal: LogState, now: float) -> None:
         """Begin the chosen action if it is still due, using the journal that was read one step ago."""
         chosen, guard.chosen = guard.chosen, None
         for decision in decide(facts, guard.history, SETTINGS, journal, now, TIMINGS):

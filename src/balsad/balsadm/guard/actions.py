@@ -24,7 +24,7 @@ from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import ActionLog, open_action_log
 from balsad.balsadm.guard.alerts import ERROR, Alert, Key
 from balsad.balsadm.guard.assessment import REPAIR_FLAGS, assess, preflight
-from balsad.balsadm.guard.history import Facts, Timings, observe
+from balsad.balsadm.guard.history import ClusterView, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Reason, Result
 from balsad.balsadm.guard.messages import Log, action_text, problem_text, reason_text, result_text
 from balsad.balsadm.guard.rules import COMPACTION, MEMBER, RULES, Decision, Policy, decide
@@ -170,7 +170,7 @@ class Actions:
             self._log.line(text)
         self._last_error = text
 
-    def _decide(self) -> tuple[Facts | None, LogState | None, Sequence[Decision]]:
+    def _decide(self) -> tuple[ClusterView | None, LogState | None, Sequence[Decision]]:
         """The facts are None if no member responds, and the journal is None if the target does not."""
         now, timings, journal = time.time(), self._timings, None
         history, decisions = self._state.history, tuple[Decision, ...]()
@@ -315,7 +315,7 @@ class Actions:
                 outcome = self._run_command(_command_args(due), lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
 
-    def _preflight(self, facts: Facts, due: Decision) -> str:
+    def _preflight(self, facts: ClusterView, due: Decision) -> str:
         self._is_in_preflight = True
         try:
             return preflight(self._context, facts, due)
@@ -356,7 +356,7 @@ class Actions:
                 return ActionOutcome(Result.CANCELLED, problem_text(silent.text, error))
         return ActionOutcome(Result.DONE)
 
-    def _verify(self, member: str, before: Facts, outcome: ActionOutcome) -> ActionOutcome:
+    def _verify(self, member: str, before: ClusterView, outcome: ActionOutcome) -> ActionOutcome:
         """Correct the command's outcome by the health of the cluster."""
         if outcome.result is Result.CANCELLED:
             return outcome
@@ -368,7 +368,7 @@ class Actions:
             return ActionOutcome(Result.CANCELLED, outcome.detail)  # the member is back, so an operator was first
         return outcome
 
-    def _wait_until_healthy(self, member: str, before: Facts) -> list[str]:
+    def _wait_until_healthy(self, member: str, before: ClusterView) -> list[str]:
         """Wait for the voters that were healthy before, and for `member`. Returns those that stay unhealthy."""
         expected = {voter.name for voter in before.voters if voter.is_healthy} | ({member} - {""})
         deadline = time.monotonic() + self._timings.health_s

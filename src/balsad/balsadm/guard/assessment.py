@@ -16,7 +16,7 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import METRICS
 from balsad.balsadm.doctor.health import gather, probe_facts
 from balsad.balsadm.guard.alerts import Key
-from balsad.balsadm.guard.history import Facts, Member
+from balsad.balsadm.guard.history import ClusterView, Member
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.guard.rules import CERTIFICATES, COMPACTION, MEMBER, Decision
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -39,7 +39,9 @@ _DEGRADED: Final = (Health.LAGGING, Health.PARTITIONED, Health.NO_QUORUM)
 _REPLACEABLE: Final = (Health.STOPPED, Health.HUNG, Health.DOWN)
 
 
-def assess(context: Context, findings: frozenset[Key] = frozenset(), *, find_compactor: bool = False) -> Facts | None:
+def assess(
+    context: Context, findings: frozenset[Key] = frozenset(), *, find_compactor: bool = False
+) -> ClusterView | None:
     """The cluster's current state; None if no member responds. `findings` come from the last `doctor`."""
     with closing(SilentContext(context)) as silent:
         try:
@@ -51,7 +53,7 @@ def assess(context: Context, findings: frozenset[Key] = frozenset(), *, find_com
     health = cluster_health(statuses)
     responding = [member for member in known.members if member.is_alive]
     metrics = [member.metrics for member in responding if member.metrics is not None]
-    return Facts(
+    return ClusterView(
         cluster_id=next((member.cluster_id for member in responding), ""),
         members=tuple(_member(member, findings, has_metrics=bool(metrics)) for member in known.members),
         has_leader=health.has_quorum,
@@ -99,7 +101,7 @@ def _member(member: MemberFacts, findings: frozenset[Key], *, has_metrics: bool)
 # ---- preflight checks
 
 
-def preflight(context: Context, facts: Facts, due: Decision) -> str:
+def preflight(context: Context, facts: ClusterView, due: Decision) -> str:
     """Why the action cannot begin, according to the hosts and the target; empty if it can. Raises Problem."""
     if due.action == MEMBER:
         return next(_member_obstacles(context, facts, due.about), "")
@@ -110,7 +112,7 @@ def preflight(context: Context, facts: Facts, due: Decision) -> str:
     return ""
 
 
-def _member_obstacles(context: Context, facts: Facts, name: str) -> Iterator[str]:
+def _member_obstacles(context: Context, facts: ClusterView, name: str) -> Iterator[str]:
     """`recover` must choose this repair, no operator may be at work, and the others must have the same keys."""
     if context.session.connection.statefulset is not None:
         yield context.text("guard.member-in-pod", member=name)

@@ -99,7 +99,9 @@ class Member:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Facts:
+class ClusterView:
+    """What the rules need to know of one observation."""
+
     cluster_id: str = ""
     members: tuple[Member, ...] = ()
     has_leader: bool = True
@@ -155,7 +157,7 @@ class History:
         return max((revision for at, revision in self.revisions if at <= time), default=0)
 
 
-def observe(history: History, facts: Facts, now: float, timings: Timings) -> History:
+def observe(history: History, facts: ClusterView, now: float, timings: Timings) -> History:
     recent = history if 0 <= now - history.looked <= timings.gap_s else History()
     slow_leader = facts.slow_leader
     fast_since = now if slow_leader else recent.fast_since or now

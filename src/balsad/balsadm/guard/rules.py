@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
-from balsad.balsadm.guard.history import Facts, History, Member, Timings
+from balsad.balsadm.guard.history import ClusterView, History, Member, Timings
 from balsad.balsadm.guard.journal import LogState, Reason
 
 MEMBER: Final = "member"
@@ -66,8 +66,8 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Situation:
-    facts: Facts
+class RuleInputs:
+    facts: ClusterView
     history: History
     policy: Policy
     journal: LogState | None
@@ -77,9 +77,9 @@ class Situation:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    find: Callable[[Situation], list[Decision]]
+    find: Callable[[RuleInputs], list[Decision]]
     """At least one decision: `needed(...)`, or a `Decision` without `need`."""
-    blockers: Callable[[Situation, str], Iterator[Reason]]
+    blockers: Callable[[RuleInputs, str], Iterator[Reason]]
     """What blocks this action on this member, in addition to what blocks every action."""
     command: tuple[str, ...]
     """The arguments of balsadm, to which the member's name is appended. Empty for compaction, which is one request."""
@@ -111,42 +111,42 @@ def is_within(hours: Hours, now: float) -> bool:
 
 
 def decide(
-    facts: Facts, history: History, policy: Policy, journal: LogState | None, now: float, timings: Timings
+    facts: ClusterView, history: History, policy: Policy, journal: LogState | None, now: float, timings: Timings
 ) -> list[Decision]:
     """The decisions for all enabled actions, most urgent first. `journal` is None if the target is unreachable."""
-    situation = Situation(facts=facts, history=history, policy=policy, journal=journal, now=now, timings=timings)
-    return [decision for name, rule in RULES.items() if name in policy.actions for decision in rule.find(situation)]
+    inputs = RuleInputs(facts=facts, history=history, policy=policy, journal=journal, now=now, timings=timings)
+    return [decision for name, rule in RULES.items() if name in policy.actions for decision in rule.find(inputs)]
 
 
-def needed(situation: Situation, action: str, need: Reason, about: str = "", revision: int = 0) -> Decision:
+def needed(inputs: RuleInputs, action: str, need: Reason, about: str = "", revision: int = 0) -> Decision:
     """The decision for a needed action, with the first thing that blocks it."""
-    wait = next(_blockers(situation, action, about), None)
+    wait = next(_blockers(inputs, action, about), None)
     return Decision(action=action, about=about, need=need, wait=wait, revision=revision)
 
 
 # ---- what blocks every action
 
 
-def _blockers(situation: Situation, action: str, about: str) -> Iterator[Reason]:
-    policy, journal = situation.policy, situation.journal
+def _blockers(inputs: RuleInputs, action: str, about: str) -> Iterator[Reason]:
+    policy, journal = inputs.policy, inputs.journal
     if policy.host and policy.host != policy.machine:
         yield Reason("other-host", {"host": policy.host})
     if not policy.host and not policy.is_shared:
         yield Reason("host-unset")
-    if not is_within(policy.actions[action], situation.now):
+    if not is_within(policy.actions[action], inputs.now):
         yield Reason("hours")
     if journal is None:
         yield Reason("target")
         return
-    yield from _journal_blockers(situation, journal, action, about)
-    yield from _cluster_blockers(situation)
-    yield from RULES[action].blockers(situation, about)
-    if reason := situation.facts.obstacles.get(Decision(action=action, about=about).key):
+    yield from _journal_blockers(inputs, journal, action, about)
+    yield from _cluster_blockers(inputs)
+    yield from RULES[action].blockers(inputs, about)
+    if reason := inputs.facts.obstacles.get(Decision(action=action, about=about).key):
         yield Reason("obstacle", {"reason": reason})
 
 
-def _journal_blockers(situation: Situation, journal: LogState, action: str, about: str) -> Iterator[Reason]:
-    now, window, running = situation.now, journal.maintenance, journal.open
+def _journal_blockers(inputs: RuleInputs, journal: LogState, action: str, about: str) -> Iterator[Reason]:
+    now, window, running = inputs.now, journal.maintenance, journal.open
     if journal.paused_until > now:
         yield Reason("paused", {"time": journal.paused_until})
     if window is not None and window.until > now:
@@ -159,15 +159,15 @@ def _journal_blockers(situation: Situation, journal: LogState, action: str, abou
     for failed in journal.failed:
         if (failed.action, failed.about) == (action, about):
             yield Reason("failed", {"time": failed.at})
-    if now < journal.ended + situation.timings.settle_s:
+    if now < journal.ended + inputs.timings.settle_s:
         yield Reason("settles")
-    next_at = journal.begun.get(action, 0.0) + situation.timings.between_s.get(action, 0.0)
+    next_at = journal.begun.get(action, 0.0) + inputs.timings.between_s.get(action, 0.0)
     if now < next_at:
         yield Reason("again", {"time": next_at})
 
 
-def _cluster_blockers(situation: Situation) -> Iterator[Reason]:
-    facts = situation.facts
+def _cluster_blockers(inputs: RuleInputs) -> Iterator[Reason]:
+    facts = inputs.facts
     if facts.repair:
         yield Reason("repair", {"repair": facts.repair})
     if not facts.has_leader or not _is_majority(facts, [voter for voter in facts.voters if voter.is_in_quorum]):
@@ -179,17 +179,17 @@ def _cluster_blockers(situation: Situation) -> Iterator[Reason]:
             yield Reason("joins", {"member": member.name})
     if len({member.minor_version for member in facts.members if member.version}) > 1:
         yield Reason("upgrade")
-    if situation.now < situation.history.changed + situation.timings.change_cooldown_s:
+    if inputs.now < inputs.history.changed + inputs.timings.change_cooldown_s:
         yield Reason("changed")
 
 
-def _is_majority(facts: Facts, members: list[Member]) -> bool:
+def _is_majority(facts: ClusterView, members: list[Member]) -> bool:
     return 2 * len(members) > len(facts.voters)
 
 
-def unhealthy_members(situation: Situation, _about: str) -> Iterator[Reason]:
+def unhealthy_members(inputs: RuleInputs, _about: str) -> Iterator[Reason]:
     """The blockers of an action that needs every member."""
-    for member in situation.facts.members:
+    for member in inputs.facts.members:
         if not member.is_healthy:
             yield Reason("unwell", {"member": member.name})
 
@@ -197,98 +197,98 @@ def unhealthy_members(situation: Situation, _about: str) -> Iterator[Reason]:
 # ---- a member that is down or corrupt
 
 
-def _find_lost_members(situation: Situation) -> list[Decision]:
+def _find_lost_members(inputs: RuleInputs) -> list[Decision]:
     decisions = []
-    for voter in situation.facts.voters:
-        if since := situation.history.lost.get(voter.id, 0.0):
-            fields = {"member": voter.name, "minutes": int((situation.now - since) // 60)}
+    for voter in inputs.facts.voters:
+        if since := inputs.history.lost.get(voter.id, 0.0):
+            fields = {"member": voter.name, "minutes": int((inputs.now - since) // 60)}
             need = Reason("corrupt" if voter.responds else "dead", fields)
-            decisions.append(needed(situation, MEMBER, need, voter.name))
+            decisions.append(needed(inputs, MEMBER, need, voter.name))
         elif not voter.responds and voter.may_be_running:
             need = Reason("silent", {"member": voter.name})
             decisions.append(Decision(action=MEMBER, about=voter.name, need=need, wait=Reason("connected")))
     return sorted(decisions, key=lambda decision: not decision.is_due) or [Decision(action=MEMBER)]
 
 
-def _member_blockers(situation: Situation, name: str) -> Iterator[Reason]:
-    facts, timings = situation.facts, situation.timings
-    lost = next(voter for voter in facts.voters if voter.name == name and voter.id in situation.history.lost)
+def _member_blockers(inputs: RuleInputs, name: str) -> Iterator[Reason]:
+    facts, timings = inputs.facts, inputs.timings
+    lost = next(voter for voter in facts.voters if voter.name == name and voter.id in inputs.history.lost)
     others = [voter for voter in facts.voters if voter is not lost]
     if not _is_majority(facts, [other for other in others if other.is_healthy]):
         yield Reason("majority-needed", {"member": name})
     for other in others:
         if other.is_corrupt:
             yield Reason("others-differ", {"member": other.name})
-    if situation.now < situation.history.lost[lost.id] + timings.member_s:
+    if inputs.now < inputs.history.lost[lost.id] + timings.member_s:
         yield Reason("patience", {"minutes": int(timings.member_s // 60)})
 
 
 # ---- space
 
 
-def _find_full_database(situation: Situation) -> list[Decision]:
-    return [needed(situation, SPACE, Reason("full")) if situation.facts.is_full else Decision(action=SPACE)]
+def _find_full_database(inputs: RuleInputs) -> list[Decision]:
+    return [needed(inputs, SPACE, Reason("full")) if inputs.facts.is_full else Decision(action=SPACE)]
 
 
-def _space_blockers(situation: Situation, _about: str) -> Iterator[Reason]:
+def _space_blockers(inputs: RuleInputs, _about: str) -> Iterator[Reason]:
     """A member does not serve while it is defragmented."""
-    voters = situation.facts.voters
+    voters = inputs.facts.voters
     healthy = [voter for voter in voters if voter.is_healthy]
-    if len(healthy) < len(voters) and not _is_majority(situation.facts, healthy[:-1]):
+    if len(healthy) < len(voters) and not _is_majority(inputs.facts, healthy[:-1]):
         yield Reason("spare", {"member": next(voter.name for voter in voters if not voter.is_healthy)})
 
 
-def _find_fragmentation(situation: Situation) -> list[Decision]:
-    for voter in situation.facts.voters:
+def _find_fragmentation(inputs: RuleInputs) -> list[Decision]:
+    for voter in inputs.facts.voters:
         free = voter.size - voter.in_use
         is_fragmented = free > FREE_BYTES_MIN and free > FREE_SHARE_MIN * voter.size
-        if voter.is_healthy and is_fragmented and not situation.facts.is_full:
+        if voter.is_healthy and is_fragmented and not inputs.facts.is_full:
             need = Reason("free", {"member": voter.name, "share": 100 * free // voter.size, "free": free >> 20})
-            return [needed(situation, DEFRAGMENTATION, need)]
+            return [needed(inputs, DEFRAGMENTATION, need)]
     return [Decision(action=DEFRAGMENTATION)]
 
 
-def _find_old_revisions(situation: Situation) -> list[Decision]:
-    facts = situation.facts
+def _find_old_revisions(inputs: RuleInputs) -> list[Decision]:
+    facts = inputs.facts
     if facts.compactor:
         return [Decision(action=COMPACTION, wait=Reason("compactor", {"who": facts.compactor}))]
-    revision = situation.history.revision_before(situation.now - situation.timings.keep_s)
+    revision = inputs.history.revision_before(inputs.now - inputs.timings.keep_s)
     if revision - facts.compacted < REVISIONS_MIN:
         return [Decision(action=COMPACTION)]
     need = Reason("history", {"count": revision - facts.compacted})
-    return [needed(situation, COMPACTION, need, revision=revision)]
+    return [needed(inputs, COMPACTION, need, revision=revision)]
 
 
 # ---- certificates
 
 
-def _find_expiring_certificates(situation: Situation) -> list[Decision]:
-    expiring = sorted(about for finding, about in situation.facts.findings if finding == "cert-expiry")
+def _find_expiring_certificates(inputs: RuleInputs) -> list[Decision]:
+    expiring = sorted(about for finding, about in inputs.facts.findings if finding == "cert-expiry")
     if not expiring:
         return [Decision(action=CERTIFICATES)]
-    return [needed(situation, CERTIFICATES, Reason("expiring", {"names": ", ".join(expiring)}))]
+    return [needed(inputs, CERTIFICATES, Reason("expiring", {"names": ", ".join(expiring)}))]
 
 
 # ---- a leader with a slow disk
 
 
-def _find_slow_leader(situation: Situation) -> list[Decision]:
-    name = situation.facts.slow_leader
-    if not name or len(situation.facts.voters) == 1:
+def _find_slow_leader(inputs: RuleInputs) -> list[Decision]:
+    name = inputs.facts.slow_leader
+    if not name or len(inputs.facts.voters) == 1:
         return [Decision(action=LEADER)]
-    return [needed(situation, LEADER, Reason("slow-disk", {"member": name}), name)]
+    return [needed(inputs, LEADER, Reason("slow-disk", {"member": name}), name)]
 
 
-def _leader_blockers(situation: Situation, name: str) -> Iterator[Reason]:
+def _leader_blockers(inputs: RuleInputs, name: str) -> Iterator[Reason]:
     """If the load makes every leader's disk slow, the first move does not help, and there is never a second one."""
-    history, timings = situation.history, situation.timings
-    yield from unhealthy_members(situation, name)
-    for other in situation.facts.slow_disks:
+    history, timings = inputs.history, inputs.timings
+    yield from unhealthy_members(inputs, name)
+    for other in inputs.facts.slow_disks:
         if other != name:
             yield Reason("also-slow", {"member": other})
-    if situation.journal is not None and situation.journal.begun.get(LEADER, 0.0) > history.fast_at:
+    if inputs.journal is not None and inputs.journal.begun.get(LEADER, 0.0) > history.fast_at:
         yield Reason("moved-before", {"hours": int(timings.fast_leader_s // 3600)})
-    if situation.now < history.slow_leader[name] + timings.slow_leader_s:
+    if inputs.now < history.slow_leader[name] + timings.slow_leader_s:
         yield Reason("slow-briefly", {"minutes": int(timings.slow_leader_s // 60)})
 
 

@@ -12,7 +12,7 @@ from balsad.balsadm.guard.action_log import open_action_log
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.backups import Backups
 from balsad.balsadm.guard.channels import Channel
-from balsad.balsadm.guard.history import Facts, Member, Timings
+from balsad.balsadm.guard.history import ClusterView, Member, Timings
 from balsad.balsadm.guard.rules import Policy, parse_hours
 from balsad.balsadm.guard.settings import load_settings
 from tests.kit.balsadm.guard_process import guard_context
@@ -49,7 +49,7 @@ def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, 
         return result
 
     def assess(*_args, **_options):
-        return Facts(cluster_id="c1", members=(Member(name="m1", id="1"),), is_full=not is_repaired.is_set())
+        return ClusterView(cluster_id="c1", members=(Member(name="m1", id="1"),), is_full=not is_repaired.is_set())
 
     def run_repair(*_args, **_options):
         has_repair_started.set()

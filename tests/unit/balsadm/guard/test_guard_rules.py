@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.guard.history import Facts, History, Member, Timings, observe
+from balsad.balsadm.guard.history import ClusterView, History, Member, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, LogState, Maintenance, Reason
 from balsad.balsadm.guard.rules import ACTIONS, Policy, decide, is_within, parse_hours
 
@@ -21,12 +21,12 @@ HEALTHY = tuple(
 ACT = ActionRecord(action="space", runner="other:1", at=NOW - 60, why=Reason("full"))
 
 
-def members(**changes: Any) -> Facts:
+def members(**changes: Any) -> ClusterView:
     """Three members, with these changes to the second."""
-    return Facts(members=(HEALTHY[0], replace(HEALTHY[1], **changes), HEALTHY[2]), revision=50_000)
+    return ClusterView(members=(HEALTHY[0], replace(HEALTHY[1], **changes), HEALTHY[2]), revision=50_000)
 
 
-def since(facts: Facts, minutes: float) -> History:
+def since(facts: ClusterView, minutes: float) -> History:
     """The history after observing these facts once a minute."""
     history = History()
     for at in range(int(minutes) + 1):
@@ -35,7 +35,7 @@ def since(facts: Facts, minutes: float) -> History:
 
 
 def decided(
-    facts: Facts, *, minutes: float = 11, journal: LogState | None = LogState(), settings: Policy = ALWAYS
+    facts: ClusterView, *, minutes: float = 11, journal: LogState | None = LogState(), settings: Policy = ALWAYS
 ) -> Any:
     """What is due, and what waits for what."""
     decisions = decide(facts, since(facts, minutes), settings, journal, NOW, TIMINGS)
@@ -73,19 +73,21 @@ def test_a_flapping_member_is_not_considered_lost() -> None:
 
 
 def test_replacement_needs_a_majority_with_the_same_keys() -> None:
-    two = Facts(members=DEAD.members[:2])
+    two = ClusterView(members=DEAD.members[:2])
     assert decided(two) == {"member": "no-quorum"}
     more = (replace(DEAD.members[1], id="4", name="m4"), replace(HEALTHY[0], id="5", name="m5"))
-    three_of_five = Facts(members=(*DEAD.members, *more))
+    three_of_five = ClusterView(members=(*DEAD.members, *more))
     assert decided(three_of_five) == {"member m2", "member m4"}
     both = (HEALTHY[0], replace(HEALTHY[1], is_corrupt=True), replace(HEALTHY[2], is_corrupt=True))
-    assert decided(Facts(members=both)) == {"member": "majority-needed"}
+    assert decided(ClusterView(members=both)) == {"member": "majority-needed"}
     assert decided(replace(DEAD, has_leader=False)) == {"member": "no-quorum"}
 
 
 def test_a_partitioned_member_is_neither_replaced_nor_counted_in_the_quorum() -> None:
     assert decided(members(is_degraded=True)) == {}
-    assert decided(Facts(members=(*DEAD.members[:2], replace(HEALTHY[2], is_degraded=True)))) == {"member": "no-quorum"}
+    assert decided(ClusterView(members=(*DEAD.members[:2], replace(HEALTHY[2], is_degraded=True)))) == {
+        "member": "no-quorum"
+    }
 
 
 def test_space_is_recovered_from_a_full_database_at_most_once_an_hour() -> None:
@@ -180,9 +182,9 @@ def test_expiring_certificates_are_renewed_but_never_the_ca() -> None:
     assert decided(replace(members(), findings=frozenset({("ca-expiry", "ca.pem")}))) == {}
 
 
-def with_slow_disks(*names: str, leader: str = "m2") -> Facts:
+def with_slow_disks(*names: str, leader: str = "m2") -> ClusterView:
     voters = tuple(replace(member, is_leader=member.name == leader) for member in HEALTHY)
-    return Facts(members=voters, findings=frozenset(("disk-slow", name) for name in names))
+    return ClusterView(members=voters, findings=frozenset(("disk-slow", name) for name in names))
 
 
 def test_the_leadership_moves_only_from_the_one_disk_that_stays_slow() -> None:

@@ -10,10 +10,10 @@ from balsad.balsadm.survey.copies.choices import declined_until
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
 from balsad.balsadm.survey.copies.relations import CopyEvidence, CurrentData, is_declined, relate, unapplied_writes
-from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
 
-SAME, DIFFERENT, UNKNOWN = Verdict.SAME, Verdict.DIFFERENT, Verdict.UNKNOWN
+SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 CURRENT = CurrentData(revision=100, now=3000, began_at=2000)
 OLD = DataCopy(kind=CopyKind.SNAPSHOT, name="/old.db", revision=50, written_at=1000)
 

@@ -28,7 +28,7 @@ from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.kept_data import Kept
 from balsad.balsadm.survey.data.kept_evidence import examine_cluster
 from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites
@@ -178,7 +178,7 @@ class DataGate:
             unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(positions)]
         uncompared = [name for name in self._announced.uncompared if name not in names]
         uncompared += [
-            log.name for log in positions if kept.history(log) is Verdict.UNKNOWN and log.name not in unexamined
+            log.name for log in positions if kept.history(log) is Match.UNKNOWN and log.name not in unexamined
         ]
         keys_only = [name for name in self._announced.keys_only if name not in names]
         keys_only += [log.name for log in positions if kept.covers_only_keys(log)]

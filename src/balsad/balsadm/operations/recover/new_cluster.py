@@ -52,7 +52,7 @@ from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, survey
 from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.histories import Verdict, has_same_history
+from balsad.balsadm.survey.data.histories import Match, has_same_history
 from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
@@ -222,7 +222,7 @@ class NewCluster(Operation[ClusterPlan]):
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
         return with_samples(kept, hosts, positions, lambda sample: compare_with_host(sample, host))
 
-    def _compare_with_copy(self, sample: Sample) -> Verdict:
+    def _compare_with_copy(self, sample: Sample) -> Match:
         return compare_with_data_dir(sample, self.journal.path(COPY))
 
     @property

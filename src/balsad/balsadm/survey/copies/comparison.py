@@ -41,7 +41,7 @@ from balsad.balsadm.survey.copies.relations import (
     relate,
     unapplied_writes,
 )
-from balsad.balsadm.survey.data.histories import Verdict, compare_logs, has_same_history
+from balsad.balsadm.survey.data.histories import Match, compare_logs, has_same_history
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions
 from balsad.balsadm.survey.data.sampled_writes import look_up_in_member, look_up_on_host
 from balsad.balsadm.survey.evidence import DataState
@@ -252,9 +252,9 @@ class _Comparison:
             member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
         )
         samples = self._look_up(read, current.revision)
-        if Verdict.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
-            samples = {Verdict.SAME}  # its db file is corrupt, which the members' hashes show
-        is_forgotten &= Verdict.SAME not in samples
+        if Match.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
+            samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
+        is_forgotten &= Match.SAME not in samples
         evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
         relation = relate(read.copy, evidence, current)
         indexes = unapplied_writes(position, [other.position for other in self.found])
@@ -266,9 +266,9 @@ class _Comparison:
 
     def _shares_log(self, position: DataPosition) -> bool:
         log = self._current_log
-        return log is not None and not position.is_log_truncated and compare_logs(log, position) is Verdict.SAME
+        return log is not None and not position.is_log_truncated and compare_logs(log, position) is Match.SAME
 
-    def _look_up(self, read: ReadCopy, revision: int) -> set[Verdict]:
+    def _look_up(self, read: ReadCopy, revision: int) -> set[Match]:
         sample = {row: write for row, write in read.sample.items() if write.mod_revision <= revision}
         session, host = self.session, self.newest.host if self.newest else None
         with self.search.skipping(read.copy.name):

@@ -21,7 +21,7 @@ from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.data.histories import Verdict
+from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
 
 _ESTABLISHED_S: Final = 7 * 86400
@@ -45,16 +45,16 @@ class CurrentData:
 class CopyEvidence:
     applied: int
     """The revision of its db file."""
-    samples: Collection[Verdict] = ()
+    samples: Collection[Match] = ()
     has_other_entries: bool = False
     is_forgotten: bool = False
 
 
 def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Relation:
-    differs = Verdict.DIFFERENT in evidence.samples
+    differs = Match.DIFFERENT in evidence.samples
     if evidence.is_forgotten:
         return Relation.PREDECESSOR
-    if differs and Verdict.SAME not in evidence.samples and current.began_at and copy.written_at:
+    if differs and Match.SAME not in evidence.samples and current.began_at and copy.written_at:
         if int(copy.written_at) <= current.began_at:
             return before_restart(current.now - current.began_at)
         if copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY):

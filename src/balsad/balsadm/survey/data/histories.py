@@ -24,7 +24,7 @@ from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.data.positions import DataPosition
 
 
-class Verdict(StrEnum):
+class Match(StrEnum):
     """The result of a comparison. UNKNOWN: the evidence shows neither."""
 
     SAME = "same"
@@ -32,35 +32,35 @@ class Verdict(StrEnum):
     UNKNOWN = "unknown"
 
 
-def combine(verdicts: Iterable[Verdict]) -> Verdict:
+def combine(verdicts: Iterable[Match]) -> Match:
     """Of several samples of one history: one difference decides, and otherwise one match."""
     found = set(verdicts)
-    return next((verdict for verdict in (Verdict.DIFFERENT, Verdict.SAME) if verdict in found), Verdict.UNKNOWN)
+    return next((verdict for verdict in (Match.DIFFERENT, Match.SAME) if verdict in found), Match.UNKNOWN)
 
 
-def compare_logs(first: DataPosition, second: DataPosition) -> Verdict:
+def compare_logs(first: DataPosition, second: DataPosition) -> Match:
     if first.cluster_id != second.cluster_id:
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     if first.is_reported or second.is_reported:
-        return Verdict.UNKNOWN
+        return Match.UNKNOWN
     older, newer = sorted((first, second), key=lambda log: log.end)
     if older.commit > newer.index or not older.removed.isdisjoint(newer.voters):
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     shared = older.checksums.keys() & newer.checksums.keys()
     differing = [index for index in shared if older.checksums[index] != newer.checksums[index]]
     if any(older.term_at(index) == newer.term_at(index) for index in differing):
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     committed = min(newer.commit, older.commit)
     if max(older.begins, older.changed) < newer.changed <= committed:
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     if committed > max(newer.begins, older.begins) and newer.term_at(committed) != older.term_at(committed):
-        return Verdict.DIFFERENT
-    return Verdict.SAME if len(differing) < len(shared) else Verdict.UNKNOWN
+        return Match.DIFFERENT
+    return Match.SAME if len(differing) < len(shared) else Match.UNKNOWN
 
 
 def has_same_history(first: DataPosition, second: DataPosition) -> bool:
     """Whether nothing in two logs contradicts a common history."""
-    return compare_logs(first, second) is not Verdict.DIFFERENT
+    return compare_logs(first, second) is not Match.DIFFERENT
 
 
 def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:

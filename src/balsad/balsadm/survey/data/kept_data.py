@@ -65,7 +65,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from balsad.balsadm.survey.data.auth_and_leases import MANY, StateMark
-from balsad.balsadm.survey.data.histories import Verdict, compare_logs, covers_every_quorum, has_same_history
+from balsad.balsadm.survey.data.histories import Match, compare_logs, covers_every_quorum, has_same_history
 from balsad.balsadm.survey.data.lost_writes import Bound, Loss, LossKind
 from balsad.balsadm.survey.data.positions import DataPosition
 from balsad.server.storage import schema
@@ -75,7 +75,7 @@ class Kept(ABC):
     """The data that survives."""
 
     @abstractmethod
-    def history(self, position: DataPosition) -> Verdict:
+    def history(self, position: DataPosition) -> Match:
         """Whether the member's data is of the same history."""
 
     @abstractmethod
@@ -108,23 +108,23 @@ class KeptLog(Kept):
     """Whether the source is yet to be copied."""
     follows_newest: bool = False
     """Whether the source is chosen again once all members have stopped."""
-    samples: Mapping[str, Verdict] = field(default_factory=dict)
+    samples: Mapping[str, Match] = field(default_factory=dict)
     """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
 
     def needs_samples(self, position: DataPosition) -> bool:
         """Whether it has keys, and the logs leave its history open."""
         if position.revision <= 1 or (position.name, position.end) == (self.source.name, self.source.end):
             return False
-        return not position.has_log or compare_logs(self.source, position) is Verdict.UNKNOWN
+        return not position.has_log or compare_logs(self.source, position) is Match.UNKNOWN
 
-    def history(self, position: DataPosition) -> Verdict:
+    def history(self, position: DataPosition) -> Match:
         if position.has_log and not has_same_history(self.source, position):
-            return Verdict.DIFFERENT
-        return self.samples.get(position.name, Verdict.SAME)
+            return Match.DIFFERENT
+        return self.samples.get(position.name, Match.SAME)
 
     def lacks(self, position: DataPosition) -> Loss | None:
         source = self.source
-        if self.history(position) is Verdict.DIFFERENT:
+        if self.history(position) is Match.DIFFERENT:
             return _whole_history(position)
         if not position.has_log:
             return _revisions(position, source.revision) if source.revision else None
@@ -156,7 +156,7 @@ class KeptLog(Kept):
         return _covers_newest([self.source, *filter(self._is_related, positions)])
 
     def _is_related(self, position: DataPosition) -> bool:
-        return position.has_log and self.history(position) is not Verdict.DIFFERENT
+        return position.has_log and self.history(position) is not Match.DIFFERENT
 
 
 def _last_common_index(source: DataPosition, position: DataPosition) -> int | None:
@@ -182,7 +182,7 @@ class SnapshotMark:
     """The fingerprint of the files that it was salvaged from."""
     state: StateMark = field(default_factory=StateMark)
     earlier: tuple[tuple[str, str], ...] = ()
-    """The `write_mark` and `Verdict` of each member that was behind it, and had sampled writes that it has too."""
+    """The `write_mark` and `Match` of each member that was behind it, and had sampled writes that it has too."""
 
     @property
     def last_row_revision(self) -> int:
@@ -209,81 +209,81 @@ class LastRow(Enum):
     """The file has not reached that revision, or could not be read."""
 
 
-def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Verdict:
+def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
     """From this member's files alone. A reinstallation or `etcdutl snapshot restore` can repeat the member IDs."""
     if mark.has_all_of(position):
-        return Verdict.SAME
+        return Match.SAME
     if position.revision < max(1, mark.revision):
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
     if mark.revision <= 1:
-        return Verdict.SAME if has_same_ids else Verdict.DIFFERENT
+        return Match.SAME if has_same_ids else Match.DIFFERENT
     if position.is_reported:
-        return Verdict.UNKNOWN
+        return Match.UNKNOWN
     is_compacted = mark.last_row_revision <= position.compacted
     if is_compacted and not has_same_ids:
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     if row is LastRow.EQUAL:
-        return Verdict.SAME
+        return Match.SAME
     if row is LastRow.OTHER or (row is LastRow.ABSENT and not is_compacted):
-        return Verdict.DIFFERENT
-    return Verdict.UNKNOWN if has_same_ids else Verdict.DIFFERENT
+        return Match.DIFFERENT
+    return Match.UNKNOWN if has_same_ids else Match.DIFFERENT
 
 
-def compare_auth(mark: SnapshotMark, position: DataPosition) -> Verdict:
+def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
     """Whether the snapshot has all changes to the users and roles of a member of its history."""
     kept, own = mark.state, position.state
     if not kept.auth_digest or not own.auth_digest:
-        return Verdict.UNKNOWN
+        return Match.UNKNOWN
     if own.has_pending_auth:
-        return Verdict.DIFFERENT
+        return Match.DIFFERENT
     is_behind = own.auth_revision < kept.auth_revision and position.revision <= mark.revision
-    return Verdict.SAME if own.auth_digest == kept.auth_digest or is_behind else Verdict.DIFFERENT
+    return Match.SAME if own.auth_digest == kept.auth_digest or is_behind else Match.DIFFERENT
 
 
-def compare_leases(mark: SnapshotMark, position: DataPosition) -> Verdict:
+def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
     kept, own = mark.state.lease_digest, position.state.lease_digest
     if not kept or not own or kept == own == MANY:
-        return Verdict.UNKNOWN
-    return Verdict.SAME if kept == own else Verdict.DIFFERENT
+        return Match.UNKNOWN
+    return Match.SAME if kept == own else Match.DIFFERENT
 
 
 @dataclass(frozen=True, slots=True)
 class KeptSnapshot(Kept):
     mark: SnapshotMark
-    verdicts: Sequence[tuple[DataPosition, Verdict]]
+    verdicts: Sequence[tuple[DataPosition, Match]]
     """Each examined member, with the result of `continues_snapshot`."""
 
-    def history(self, position: DataPosition) -> Verdict:
+    def history(self, position: DataPosition) -> Match:
         own = next(verdict for other, verdict in self.verdicts if other == position)
-        sampled = {mark: Verdict(value) for mark, value in self.mark.earlier}.get(write_mark(position))
-        if not position.has_log or (own is Verdict.DIFFERENT and position.db_revision >= self.mark.revision):
+        sampled = {mark: Match(value) for mark, value in self.mark.earlier}.get(write_mark(position))
+        if not position.has_log or (own is Match.DIFFERENT and position.db_revision >= self.mark.revision):
             return sampled or own
         found = {verdict for other, verdict in self.verdicts if other.has_log and has_same_history(other, position)}
         found.add(sampled or own)
-        return next((verdict for verdict in (Verdict.SAME, Verdict.UNKNOWN) if verdict in found), Verdict.DIFFERENT)
+        return next((verdict for verdict in (Match.SAME, Match.UNKNOWN) if verdict in found), Match.DIFFERENT)
 
     def lacks(self, position: DataPosition) -> Loss | None:
         if not position.revision or self.mark.has_all_of(position):
             return None
-        if self.history(position) is Verdict.DIFFERENT:
+        if self.history(position) is Match.DIFFERENT:
             return _whole_history(position)
         loss = _revisions(position, max(1, self.mark.revision))
-        auth, leases = (verdict is Verdict.DIFFERENT for verdict in self._compare_state(position))
+        auth, leases = (verdict is Match.DIFFERENT for verdict in self._compare_state(position))
         if auth or leases:
             return replace(loss or _loss(position, LossKind.NO_KEYS, 0), auth=auth, leases=leases)
         return loss
 
     def covers_only_keys(self, position: DataPosition) -> bool:
-        return self.history(position) is not Verdict.DIFFERENT and Verdict.UNKNOWN in self._compare_state(position)
+        return self.history(position) is not Match.DIFFERENT and Match.UNKNOWN in self._compare_state(position)
 
-    def _compare_state(self, position: DataPosition) -> tuple[Verdict, Verdict]:
+    def _compare_state(self, position: DataPosition) -> tuple[Match, Match]:
         """A member that is behind the snapshot's revision has nothing newer, except perhaps users and roles."""
         if self.mark.state.auth_digest and position.state.auth_revision > self.mark.state.auth_revision:
             if position.revision < self.mark.revision:
-                return compare_auth(self.mark, position), Verdict.SAME
+                return compare_auth(self.mark, position), Match.SAME
         if position.revision < self.mark.revision or self.mark.has_all_of(position):
-            return Verdict.SAME, Verdict.SAME
+            return Match.SAME, Match.SAME
         return compare_auth(self.mark, position), compare_leases(self.mark, position)
 
     def follows(self, position: DataPosition) -> bool:
@@ -300,7 +300,7 @@ class KeptSnapshot(Kept):
         # Without a db file, its log must be a part of the one that was salvaged.
         salvaged = (log for log, _ in self.verdicts if self.mark.has_all_of(log))
         return bool(position.revision) or any(
-            position.end <= log.end and compare_logs(log, position) is Verdict.SAME for log in salvaged
+            position.end <= log.end and compare_logs(log, position) is Match.SAME for log in salvaged
         )
 
 
@@ -315,25 +315,25 @@ class KeptCluster(Kept):
     index: int = 0
     revision: int = 0
     member_ids: frozenset[str] = frozenset()
-    samples: Verdict = Verdict.UNKNOWN
+    samples: Match = Match.UNKNOWN
     """Whether they have the writes sampled from the member's db file."""
 
-    def history(self, position: DataPosition) -> Verdict:
+    def history(self, position: DataPosition) -> Match:
         if not position.has_data:
-            return Verdict.UNKNOWN if position.is_reported else Verdict.SAME
+            return Match.UNKNOWN if position.is_reported else Match.SAME
         is_ahead = position.commit > self.index or position.db_revision > self.revision
         has_split = not self.member_ids.isdisjoint(position.removed)  # --force-new-cluster
         if position.cluster_id not in (0, self.cluster_id) or is_ahead or has_split:
-            return Verdict.DIFFERENT
-        if position.revision <= 1 and self.samples is Verdict.UNKNOWN:
-            return Verdict.SAME
+            return Match.DIFFERENT
+        if position.revision <= 1 and self.samples is Match.UNKNOWN:
+            return Match.SAME
         return self.samples
 
     def lacks(self, position: DataPosition) -> Loss | None:
         return None if self.follows(position) else _whole_history(position)
 
     def follows(self, position: DataPosition) -> bool:
-        return self.history(position) is not Verdict.DIFFERENT
+        return self.history(position) is not Match.DIFFERENT
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         return True

@@ -14,7 +14,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.auth_and_leases import read_state
-from balsad.balsadm.survey.data.histories import Verdict, combine
+from balsad.balsadm.survey.data.histories import Match, combine
 from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
@@ -35,7 +35,7 @@ from balsad.server.storage.bolt import View
 
 
 def with_samples(
-    kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Verdict]
+    kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Match]
 ) -> KeptLog:
     """`compare` looks a sample up in the source's db file."""
     pairs = zip(hosts, positions, strict=True)
@@ -68,8 +68,8 @@ def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberH
             (position,) = read_positions([host])
             # An only voter is behind no snapshot of its own history.
             is_behind = position.revision < mark.revision and len(position.voters) > 1
-            if is_behind and combine(look_up_in_db(read_sample(host), view)) is Verdict.SAME:
-                earlier.append((write_mark(position), Verdict.SAME if position.has_exact_revision else Verdict.UNKNOWN))
+            if is_behind and combine(look_up_in_db(read_sample(host), view)) is Match.SAME:
+                earlier.append((write_mark(position), Match.SAME if position.has_exact_revision else Match.UNKNOWN))
     return replace(mark, earlier=tuple(earlier))
 
 
@@ -113,20 +113,20 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
         revision=revision,
         member_ids=frozenset(f"{member.member.ID:x}" for member in others),
     )
-    if kept.history(position) is Verdict.DIFFERENT:
+    if kept.history(position) is Match.DIFFERENT:
         return kept  # samples could not change that
     reached = {row: put for row, put in sample.items() if put.mod_revision <= revision}
     endpoints = [member.endpoint for member in alive if member.revision == revision]
     return replace(kept, samples=_compare_with_cluster(cluster, reached, endpoints))
 
 
-def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Verdict:
+def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Match:
     alternating = cycle(endpoints)
 
-    def compare() -> Verdict:
+    def compare() -> Match:
         try:
             return cluster.at(next(alternating), lambda client: compare_with_member(sample, client, cluster.timeout_s))
         except (PermissionDeniedError, UserEmptyError):
-            return Verdict.UNKNOWN
+            return Match.UNKNOWN
 
-    return cluster.settled(compare) if sample else Verdict.UNKNOWN
+    return cluster.settled(compare) if sample else Match.UNKNOWN

@@ -22,7 +22,7 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
-from balsad.balsadm.survey.data.histories import Verdict, combine
+from balsad.balsadm.survey.data.histories import Match, combine
 from balsad.balsadm.survey.data.remote_db import read_db
 from balsad.client.client import Client
 from balsad.errors import CompactedError
@@ -72,56 +72,56 @@ def _decode(value: bytes) -> KeyValue:
         raise ValueError(str(error)) from error
 
 
-def compare_with_host(sample: Sample, host: MemberHost) -> Verdict:
+def compare_with_host(sample: Sample, host: MemberHost) -> Match:
     """Raises Problem for an unreachable host."""
     return combine(look_up_on_host(sample, host))
 
 
-def look_up_on_host(sample: Sample, host: MemberHost) -> set[Verdict]:
+def look_up_on_host(sample: Sample, host: MemberHost) -> set[Match]:
     """The verdicts on the single writes. Raises Problem for an unreachable host."""
     return _read_if_readable(host, lambda view: look_up_in_db(sample, view)) or set()
 
 
-def compare_with_data_dir(sample: Sample, data_dir: str) -> Verdict:
+def compare_with_data_dir(sample: Sample, data_dir: str) -> Match:
     """The data dir is on this machine."""
     try:
         with open_view(DataDir(data_dir).db) as view:
             return combine(look_up_in_db(sample, view))
     except (OpsError, StorageError, ValueError, LookupError, TypeError):
-        return Verdict.UNKNOWN
+        return Match.UNKNOWN
 
 
-def look_up_in_db(sample: Sample, view: View) -> set[Verdict]:
+def look_up_in_db(sample: Sample, view: View) -> set[Match]:
     compacted, revision = compacted_revision(view), store_revision(view)
 
-    def compare(row: bytes, put: KeyValue) -> Verdict:
+    def compare(row: bytes, put: KeyValue) -> Match:
         if value := FileBuckets("", view).get(schema.KEY, row):
-            return Verdict.SAME if _decode(value) == put else Verdict.DIFFERENT
-        return Verdict.DIFFERENT if compacted < put.mod_revision <= revision else Verdict.UNKNOWN
+            return Match.SAME if _decode(value) == put else Match.DIFFERENT
+        return Match.DIFFERENT if compacted < put.mod_revision <= revision else Match.UNKNOWN
 
     return {compare(row, put) for row, put in sample.items() if not schema.decode_revision(row)[2]}
 
 
-async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> Verdict:
+async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> Match:
     """The member must have reached the sample's revisions. Raises RequestError."""
     return combine(await look_up_in_member(sample, client, timeout_s))
 
 
-async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> set[Verdict]:
+async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> set[Match]:
     """The verdicts on the single writes. Raises RequestError."""
 
-    async def compare(put: KeyValue) -> Verdict:
+    async def compare(put: KeyValue) -> Match:
         try:
             kvs = (await client.kv.get(put.key, revision=put.mod_revision, serializable=True, timeout=timeout_s)).kvs
         except CompactedError:
             kvs = (await client.kv.get(put.key, serializable=True, timeout=timeout_s)).kvs
             if not kvs or kvs[0].create_revision > put.mod_revision:
-                return Verdict.UNKNOWN
+                return Match.UNKNOWN
             if put.version and kvs[0].mod_revision > put.mod_revision:
-                return Verdict.UNKNOWN if kvs[0].create_revision == put.create_revision else Verdict.DIFFERENT
+                return Match.UNKNOWN if kvs[0].create_revision == put.create_revision else Match.DIFFERENT
         if not put.version:
-            return Verdict.DIFFERENT if kvs and kvs[0].create_revision < put.mod_revision else Verdict.UNKNOWN
+            return Match.DIFFERENT if kvs and kvs[0].create_revision < put.mod_revision else Match.UNKNOWN
         is_equal = bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
-        return Verdict.SAME if is_equal else Verdict.DIFFERENT
+        return Match.SAME if is_equal else Match.DIFFERENT
 
     return {await compare(put) for put in sample.values()}

@@ -11,7 +11,7 @@ import pytest
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
-from balsad.balsadm.survey.data.histories import Verdict, compare_logs
+from balsad.balsadm.survey.data.histories import Match, compare_logs
 from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
@@ -29,7 +29,7 @@ from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema
 
-SAME, DIFFERENT, UNKNOWN = Verdict.SAME, Verdict.DIFFERENT, Verdict.UNKNOWN
+SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 MEMBERS = tuple(KnownMember(id=str(number), name=f"m{number}") for number in (1, 2, 3))
 OTHERS = (KnownMember(id="9", name="m9"),)
 STATE = StateMark(auth_revision=5, auth_digest="a", lease_digest="l")
@@ -207,7 +207,7 @@ def test_users_and_roles_are_compared_with_a_snapshot(case: tuple) -> None:
     ("kept", "own", "verdict"),
     [("", "l", UNKNOWN), ("l", "", UNKNOWN), (MANY, MANY, UNKNOWN), ("l", "l", SAME), ("l", MANY, DIFFERENT)],
 )
-def test_leases_are_compared_with_a_snapshot(kept: str, own: str, verdict: Verdict) -> None:
+def test_leases_are_compared_with_a_snapshot(kept: str, own: str, verdict: Match) -> None:
     mark = replace(MARK, state=StateMark(lease_digest=kept))
 
     assert compare_leases(mark, log(state=StateMark(lease_digest=own))) is verdict
@@ -246,7 +246,7 @@ def test_a_statement_that_covers_only_keys_does_not_rule_out_a_loss() -> None:
         "has applied more": (db_only(28), SAME, DIFFERENT),
         "has removed a member": (log(removed=frozenset("3")), SAME, DIFFERENT),
         "no keys": (log(4), UNKNOWN, SAME),
-        **{f"samples: {samples}": (log(), samples, samples) for samples in Verdict},
+        **{f"samples: {samples}": (log(), samples, samples) for samples in Match},
     }
 )
 def test_a_member_is_compared_with_the_running_cluster(case: tuple) -> None:
