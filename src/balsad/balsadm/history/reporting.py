@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
 from balsad.balsadm.backup.timelines.by_revision import furthest, last_stored
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory
@@ -38,20 +37,13 @@ def record_delivery(output: Output, point: ExactPoint) -> None:
     output.result["delivered"] = {**fields, "evidence": str(point.evidence)}
 
 
-def describe_source(output: Output) -> str:
-    """The source that `snapshot_file` has opened, for the plan of a restore."""
-    result: dict[str, Any] = output.result
-    delivered = result.get("delivered")
-    if delivered is None:
-        return str(output.result["backup"])
-    requested = result["requested"]
-    if "time" in requested:
-        request = format_local_time(datetime.fromisoformat(requested["time"]).timestamp())
+def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
+    """For the plan of a restore."""
+    if request.time_ms is not None:
+        requested = format_local_time(request.time_ms / 1000)
     else:
-        request = requested.get("revision") or requested.get("backup") or "latest"
-    return output.text(
-        "restore.source", request=request, revision=delivered["revision"], timeline=delivered["timeline"]
-    )
+        requested = str(request.revision or request.backup or "latest")
+    return output.text("restore.source", request=requested, revision=point.revision, timeline=point.stored.label)
 
 
 def report_point(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:

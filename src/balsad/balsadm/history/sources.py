@@ -39,7 +39,7 @@ from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
 from balsad.balsadm.history.file import db_path, reading
-from balsad.balsadm.history.reporting import record_request, report_point, time_text
+from balsad.balsadm.history.reporting import describe_point, record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
 from balsad.balsadm.output.printer import Output
@@ -299,8 +299,25 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
         raise
 
 
+@dataclass(frozen=True, slots=True)
+class OpenedSource:
+    path: str
+    """Of its db file."""
+    name: str
+    """Of the file, or of the full backup that it was built from."""
+    description: str
+    point: ExactPoint | None = None
+
+
 @contextmanager
 def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[str]:
+    """The path of `opened_source`."""
+    with opened_source(sources, name, when, needs_users=needs_users) as source:
+        yield source.path
+
+
+@contextmanager
+def opened_source(sources: Sources, name: str, when: str = "", *, needs_users: bool = True) -> Iterator[OpenedSource]:
     """A db file: the named one, that of a stopped member's data dir, or a restore point. Raises Problem.
 
     Its checksum has been verified. `when` is a time or a revision.
@@ -309,20 +326,20 @@ def snapshot_file(sources: Sources, name: str, when: str = "", *, needs_users: b
     sources.output.result["backup"] = name
     stored = stored_snapshot(sources.backups, given)
     if stored is None and not is_file(given):
-        with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as path:
-            yield path
+        with advising(sources, given), _restore_point(sources, name, when, needs_users=needs_users) as source:
+            yield source
     elif when or sources.backups.timeline:
         raise Problem("at-of-file", code=USAGE, path=name)
     elif stored is not None:
         sources.output.result["backup"] = stored.url
         with local_file(stored, sources.output) as file, _checked_file(sources, file) as path:
-            yield path
+            yield OpenedSource(path, stored.url, stored.url)
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
-            yield path
+            yield OpenedSource(path, name, name)
     else:
         with _checked_file(sources, name) as path:
-            yield path
+            yield OpenedSource(path, name, name)
 
 
 def stored_snapshot(backups: BackupSettings, given: str) -> StoredSnapshot | None:
@@ -367,7 +384,7 @@ def report_log_beside(sources: Sources, db_file: str) -> None:
 
 
 @contextmanager
-def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool) -> Iterator[str]:
+def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool) -> Iterator[OpenedSource]:
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
@@ -386,4 +403,4 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
     with source.built(request) as (point, path):
         sources.output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
         report_point(sources.output, source.history, request, point)
-        yield path
+        yield OpenedSource(path, point.chain.base.name, describe_point(sources.output, request, point), point)

@@ -8,7 +8,6 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
@@ -22,8 +21,7 @@ from balsad.balsadm.cli.repair.damaged_data import salvage_member
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
-from balsad.balsadm.history.reporting import describe_source
-from balsad.balsadm.history.sources import snapshot_file
+from balsad.balsadm.history.sources import OpenedSource, opened_source
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
@@ -74,7 +72,7 @@ def data(context: Context) -> None:
 
 def _carry_out(context: Context, runner: Runner, planner: RebuildPlanner, choose: Callable[[], ClusterPlan]) -> None:
     began = time.time()
-    runner.carry_out(planner.cluster, planner.journal, NewCluster, partial(planner.plan, choose), _goal(context))
+    runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.plans(choose).__next__, _goal(context))
     if not isinstance(context, DelegatedContext):  # `recover` says it after its last step
         say_backups(context, began)
 
@@ -92,8 +90,8 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
     """Rebuild from a surviving member, or from the source that --from names: a backup, a file or a data dir."""
     wanted = context.flags.text("from")
     if context.flags.text("print"):
-        with snapshot_file(context.sources, wanted) as path:
-            print_hosts(context, path)
+        with opened_source(context.sources, wanted) as source:
+            print_hosts(context, source)
         return
     with runner.prepared() as journal:
         planner = _planner(context, cluster, journal)
@@ -106,17 +104,17 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
 def rebuild(context: Context, source: str, when: str = "") -> None:
     """All members get the keys of a backup, a file or a data dir. Raises Problem."""
     try:
-        with snapshot_file(context.sources, source, when) as path:
-            _from_snapshot(context, path, describe_source(context.output))
+        with opened_source(context.sources, source, when) as opened:
+            _from_snapshot(context, opened)
     except Problem as problem:
         if problem.id == "snapshot-damaged":
             problem.code = REFUSED  # like every source that does not restore
         raise
 
 
-def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
+def _from_snapshot(context: Context, source: OpenedSource) -> None:
     """It is restored before anything is stopped. Raises Problem."""
-    in_snapshot = _members_of_source(context, snapshot)
+    in_snapshot = _members_of_source(context, source.path)
     try:
         context.session.check_cluster()
     except Problem as problem:
@@ -128,9 +126,9 @@ def _from_snapshot(context: Context, snapshot: str, name: str) -> None:
                 raise
     runner, cluster = make_runner(context), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
-        planner = _planner(context, cluster, journal)
-        choose_source = partial(planner.from_snapshot, snapshot, name, in_snapshot)
-        runner.carry_out(cluster, journal, NewCluster, partial(planner.plan, choose_source), _goal(context))
+        planner = _planner(context, cluster, journal, source)
+        choose_source = partial(planner.from_snapshot, source.path, source.description, in_snapshot)
+        runner.carry_out(cluster, journal, NewCluster, planner.plans(choose_source).__next__, _goal(context))
     known = context.session.connection.cluster
     if known is None or not any(installed_jobs(known)):
         context.output.say("protect.after-restore")
@@ -141,22 +139,23 @@ def _goal(context: Context) -> RebuildGoal:
     return RebuildGoal(wanted=tuple(wanted), gone=tuple(context.flags.texts("gone")))
 
 
-def _request(context: Context) -> RebuildRequest:
+def _request(context: Context, source: OpenedSource | None) -> RebuildRequest:
+    origin = _origin(context, source)
     return RebuildRequest(
         members=members_flag(context),
         only=context.flags.texts("only"),
         gone=context.flags.texts("gone"),
         source=context.flag("from"),
-        origin=_origin(context),
+        origin=origin,
         ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
         needs_outage=context.name in ("recover quorum", "recover data"),
-        export=_export_command(context),
+        export=_export_command(context, origin),
     )
 
 
-def _export_command(context: Context) -> str:
+def _export_command(context: Context, origin: RestoreOrigin) -> str:
     """A time becomes its revision, because `2h` would mean another point by then."""
-    origin, source = _origin(context), context.flag("from") or "".join(context.args) or "latest"
+    source = context.flag("from") or "".join(context.args) or "latest"
     if origin.is_member:
         return ""
     point = [origin.backup, f"--at={origin.revision}"] if origin.backup and context.flag("at") else [source]
@@ -168,26 +167,27 @@ def _export_command(context: Context) -> str:
     )
 
 
-def _origin(context: Context) -> RestoreOrigin:
-    """The source that `snapshot_file` has opened; without one, a member's data."""
-    result: dict[str, Any] = context.output.result
-    delivered = result.get("delivered", {})
+def _origin(context: Context, source: OpenedSource | None) -> RestoreOrigin:
+    """Without a source, the cluster is made of a member's data."""
+    point = source.point if source else None
     return RestoreOrigin(
         target=context.backups.target().url if context.flag("target") else "",
         target_options=tuple(context.flags.texts("target-option")) if context.flag("target") else (),
-        backup=delivered.get("backup", ""),
-        revision=delivered.get("revision", 0),
-        is_member="backup" not in result,
+        backup=point.chain.users_base.name if point else "",
+        revision=point.revision if point else 0,
+        is_member=source is None,
     )
 
 
-def _planner(context: Context, cluster: ClusterClient, journal: Journal) -> RebuildPlanner:
+def _planner(
+    context: Context, cluster: ClusterClient, journal: Journal, source: OpenedSource | None = None
+) -> RebuildPlanner:
     return RebuildPlanner(
         session=context.session,
         output=context.output,
         cluster=cluster,
         journal=journal,
-        request=_request(context),
+        request=_request(context, source),
         access=file_access(context),
         check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
         salvage=lambda host: salvage_member(context, host, journal),
@@ -248,17 +248,17 @@ def named_cluster(context: Context) -> ClusterClient | None:
     return None
 
 
-def known_revision(context: Context, cluster: ClusterClient | None) -> int:
-    return reached_revision(context.session, context.output, cluster, _origin(context))
+def known_revision(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> int:
+    return reached_revision(context.session, context.output, cluster, _origin(context, source))
 
 
-def print_hosts(context: Context, path: str) -> None:
+def print_hosts(context: Context, source: OpenedSource) -> None:
     refuse_for_pods(context)
     directory = os.path.abspath(context.flags.text("print"))
     named = members_flag(context)
     stamp, cluster = new_stamp(), named_cluster(context)
-    known = named if named.members else _members_to_print(context, cluster, path)
-    wanted = wanted_members(context.output, _request(context), known)
+    known = named if named.members else _members_to_print(context, cluster, source.path)
+    wanted = wanted_members(context.output, _request(context, source), known)
     members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
         raise Problem("folder-not-empty", code=USAGE, path=directory)
@@ -266,10 +266,10 @@ def print_hosts(context: Context, path: str) -> None:
         context.confirm([context.text("step.print-data", member=member.name, path=directory) for member in members])
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
-    reached = known_revision(context, cluster)
-    with prepared_source(path, str(context.output.result.get("backup", path))) as source:
+    reached = known_revision(context, cluster, source)
+    with prepared_source(source.path, source.name) as prepared:
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        restored = write_archives(source, hosts, directory, f"restored-{stamp}", reached, includes_db=True)
+        restored = write_archives(prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True)
     for host in hosts:
         write_script(host, directory, stamp)
     context.output.result.update(

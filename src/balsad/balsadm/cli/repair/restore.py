@@ -14,7 +14,7 @@ from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.repair.rebuild import known_revision, members_flag, named_cluster, print_hosts, rebuild
 from balsad.balsadm.history import FileState
-from balsad.balsadm.history.sources import names_source, snapshot_file
+from balsad.balsadm.history.sources import OpenedSource, names_source, opened_source
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
@@ -73,14 +73,14 @@ def _restore(context: Context) -> None:
         return
     if chosen == ["to-file"]:
         _new_file(context)  # before a long download
-    with snapshot_file(context.sources, source, when, needs_users=chosen != ["prefix"]) as path:
-        {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, path)
+    with opened_source(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
+        {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, opened)
 
 
 # ---- --to-dir
 
 
-def _to_dir(context: Context, path: str) -> None:
+def _to_dir(context: Context, source: OpenedSource) -> None:
     """Create a data dir for one member, which can be inspected or started."""
     data_dir = os.path.abspath(context.flags.text("to-dir"))
     name = context.flags.text("name") or "default"
@@ -93,7 +93,8 @@ def _to_dir(context: Context, path: str) -> None:
         raise Problem("folder-not-empty", code=USAGE, path=data_dir)
     if context.flags.on("dry-run"):  # a new directory needs no confirmation
         context.confirm([context.text("step.to-dir", member=name, path=data_dir)])
-    verify_source(path, str(context.output.result.get("backup", path)))
+    path = source.path
+    verify_source(path, source.name)
     require_space(data_dir, os.path.getsize(path))
     try:
         with stage("progress.write", os.path.getsize(path)) as advance:
@@ -125,22 +126,24 @@ def _new_file(context: Context) -> str:
     return path
 
 
-def _to_file(context: Context, path: str) -> None:
-    target, name = _new_file(context), str(context.output.result.get("backup", path))
+def _to_file(context: Context, source: OpenedSource) -> None:
+    target = _new_file(context)
     if context.flags.on("dry-run"):  # a new file needs no confirmation
         context.confirm([context.text("step.to-file", path=target)])
-    revision = export_snapshot(path, name, target, known_revision(context, named_cluster(context)))
+    revision = export_snapshot(
+        source.path, source.name, target, known_revision(context, named_cluster(context), source)
+    )
     context.output.result.update(path=target, revision=revision)
-    context.output.say("restore.to-file", path=target, source=revision_of(path), revision=revision)
+    context.output.say("restore.to-file", path=target, source=revision_of(source.path), revision=revision)
 
 
 # ---- --prefix
 
 
-def _prefix(context: Context, path: str) -> None:
+def _prefix(context: Context, source: OpenedSource) -> None:
     context.session.check_cluster()
     prefix, deletes = bytes_of(context.flags.text("prefix")), context.flags.on("delete-new")
-    with closing(FileState(path)) as old:
+    with closing(FileState(source.path)) as old:
         if not deletes and not context.session.call(old.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix) or "-")
         put_back(context, old, prefix, delete_added=deletes)

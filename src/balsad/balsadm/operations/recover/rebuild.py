@@ -7,7 +7,7 @@ source    the newest log whose data is complete, a snapshot, or salvaged data
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import date
@@ -90,29 +90,33 @@ class RebuildPlanner:
         self._found = Membership()
         """What `find_members` first returned."""
         self._roster = Roster()
-        self._first: ClusterPlan | None = None
 
-    def plan(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
-        """The first call prepares the source, which can take long. Later calls inspect the members and hosts again."""
-        title = self.session.connection.label
-        if self._first is None:
-            plan = self.access.retry_with_files(choose_source)
-            versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
-            self._first = plan = replace(plan, former_version=max(versions, key=series_of))
-            self.output.say("rebuild.stays-down", name=title, members=", ".join(plan.members))
-            if len(plan.gone) >= quorum_of(len(self._found.members)) or self._unlisted_majority(plan.hosts):
-                self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
-            return plan
+    def plans(self, choose_source: Callable[[], ClusterPlan]) -> Iterator[ClusterPlan]:
+        """The runner plans before and after its prompt. The source is prepared once, because that can take long."""
+        prepared = self._prepare(choose_source)
+        yield prepared
+        while True:
+            yield self._inspect_again(prepared)
+
+    def _prepare(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
+        plan = self.access.retry_with_files(choose_source)
+        versions = [plan.former_version, *on_all(plan.hosts, series_on_host), *self._running_series()]
+        self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
+        if len(plan.gone) >= quorum_of(len(self._found.members)) or self._unlisted_majority(plan.hosts):
+            self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
+        return replace(plan, former_version=max(versions, key=series_of))
+
+    def _inspect_again(self, prepared: ClusterPlan) -> ClusterPlan:
         if self.request.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
-            raise _has_quorum(title)
-        found = self._detect_members(self._found)
+            raise _has_quorum(self.session.connection.label)
+        found = self._detect_members(self._found, may_open_files=False)
         if (found.cluster_id, found.places) != (self._found.cluster_id, self._found.places):
             raise Problem("plan-changed", code=REFUSED)
         if self.request.needs_outage:
             _restarted_empty(self.session, self.cluster, self._roster.responses)
         current = self._plan_hosts(self._found)
         require_silent(self.cluster, current.gone)
-        return replace(self._first, hosts=current.hosts, relocation=current.relocation)
+        return replace(prepared, hosts=current.hosts, relocation=current.relocation)
 
     def _running_series(self) -> list[str]:
         """During an upgrade, members run a later series than the cluster version in their data."""
@@ -191,15 +195,15 @@ class RebuildPlanner:
     def find_members(self, fallback: Membership | None = None) -> Membership:
         """--members, else the roster, else `fallback`."""
         if not self._found.members:
-            self._found = self._detect_members(fallback)
+            self._found = self._detect_members(fallback, may_open_files=True)
         return self._found
 
-    def _detect_members(self, fallback: Membership | None) -> Membership:
+    def _detect_members(self, fallback: Membership | None, *, may_open_files: bool) -> Membership:
         session = self.session
         if self.request.members.members:
             return self.request.members
         roster = self._roster = take_roster(session, self.cluster, self.request.gone)
-        if roster.in_use and self._first is None and self.access.open_unless_dry_run(roster.in_use):
+        if roster.in_use and may_open_files and self.access.open_unless_dry_run(roster.in_use):
             roster = self._roster = take_roster(session, self.cluster, self.request.gone)
         known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:

@@ -48,17 +48,15 @@ _SERVERS: Final = (CopyKind.MEMBER, CopyKind.UNLISTED)
 def other_histories(case: Case) -> Iterator[Situation]:
     """Only the operator knows which history the applications need."""
     facts, others = case.facts, ranked(_competing(case))
-    own = [member for member in case.having(*INTACT) if all(copy.name != member.name for copy in others)]
-    own = [member for member in own if member.responds or not facts.has_quorum]
+    candidates = [member for member in case.having(*INTACT) if member.responds or not facts.has_quorum]
+    own = [member for member in candidates if all(copy.name != member.name for copy in others)]
     if not others or not own:
         return
     if case.answers.source:  # the repair would be refused, or its members would not come back
         yield from blockers.certificates(case)
         yield from members.forced(case)
     ours, theirs = ranked(_copy_of(facts, member) for member in own)[0], others[0]
-    is_recorded = bool(facts.rivals) and any(facts.recorded_id == member.cluster_id != "" for member in own)
-    is_ours_first = is_recorded or ranked([ours, theirs])[0] is ours
-    is_ours_first &= not any(rival.is_member for rival in facts.rivals)
+    is_ours_first = _is_preferred(facts, own, ours, theirs)
     first, second = (ours, theirs) if is_ours_first else (theirs, ours)
     is_stray = facts.has_quorum and is_ours_first and others == [theirs] and theirs.kind is CopyKind.MEMBER
     servers = tuple(copy.name for copy in others if copy.kind in _SERVERS)
@@ -73,6 +71,14 @@ def other_histories(case: Case) -> Iterator[Situation]:
         copies=(first, second, *others[1:]),
         facts={**sides, "first": first.name, "second": second.name},
     )
+
+
+def _is_preferred(facts: Facts, own: Sequence[MemberFacts], ours: DataCopy, theirs: DataCopy) -> bool:
+    """Whether the data of the members `own` is advised first. The cluster that balsadm knows outranks a second one."""
+    if any(rival.is_member for rival in facts.rivals):
+        return False
+    is_recorded = bool(facts.rivals) and any(facts.recorded_id == member.cluster_id != "" for member in own)
+    return is_recorded or ranked([ours, theirs])[0] is ours
 
 
 def _competing(case: Case) -> list[DataCopy]:
