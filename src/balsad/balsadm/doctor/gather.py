@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
-from balsad.balsadm.cluster.members import call_endpoint, why_unreachable
+from balsad.balsadm.cluster.members import call_endpoint, run_concurrently, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
@@ -72,21 +72,21 @@ class Gatherer:
             self.unread("hashes", self.facts.title, if_large, is_fault=False)
             return
         revision = min(member.revision for member in voters)
-        hashes = []
-        for member in voters:
+
+        async def ask(member: MemberFacts) -> KeyHash | None:
             try:
-                call = call_endpoint(
+                response = await call_endpoint(
                     self.client, member.endpoint, lambda single: single.maintenance.hash_kv(revision, timeout=HASH_S)
-                )
-                response = self.loop.run(call)
-                hashes.append(
-                    KeyHash(
-                        member=member.name, revision=revision, hash=response.hash, compacted=response.compact_revision
-                    )
                 )
             except RequestError as error:
                 self.unread("hashes", member.name, why_unreachable(error.__cause__ or error))
-        self.facts = replace(self.facts, hashes=tuple(hashes))
+                return None
+            return KeyHash(
+                member=member.name, revision=revision, hash=response.hash, compacted=response.compact_revision
+            )
+
+        hashes = self.loop.run(run_concurrently(self.client, map(ask, voters)))
+        self.facts = replace(self.facts, hashes=tuple(filter(None, hashes)))
 
     # ---- pages, certificates, backups
 

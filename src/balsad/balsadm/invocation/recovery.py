@@ -124,7 +124,10 @@ class Recovery:
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
         depth = replace(depth, may_prompt=True, expects_ssh=True, starts_helpers=True)
-        report = examine(self.context, (*_CHECKS, *_ALSO_REPORTED), depth=depth)
+        checks = [*_CHECKS, *_ALSO_REPORTED]
+        if any(isinstance(action, Rebuild) for action in self.attempted):  # it has compared the keys of all members
+            checks.remove("hash-differs")
+        report = examine(self.context, checks, depth=depth)
         if (
             report.failure is not None
             and report.failure.code == USAGE

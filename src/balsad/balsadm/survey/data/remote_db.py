@@ -19,6 +19,8 @@ from balsad.server.storage.bolt.page import DEFAULT_PAGE_SIZE
 
 T = TypeVar("T")
 _BLOCK_BYTES: Final = 1024
+_HEAD_BLOCKS: Final = 32
+"""One call reads both meta pages, and most of a small file."""
 _ATTEMPTS: Final = 3
 """A running member may reuse a page between two reads."""
 _REVISION_MAX: Final = 1 << 53
@@ -41,6 +43,8 @@ class _RemoteFile:
         first, skipped = divmod(index.start, _BLOCK_BYTES)
         end = skipped + index.stop - index.start
         blocks = (first, math.ceil(end / _BLOCK_BYTES))
+        if sum(blocks) <= _HEAD_BLOCKS:
+            blocks, skipped, end = (0, _HEAD_BLOCKS), index.start, index.stop
         if blocks not in self._slices:
             self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, *blocks)
         return self._slices[blocks][skipped:end]
