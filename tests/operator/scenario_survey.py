@@ -3,8 +3,10 @@
 A scene declares the actions that it leads to. Their real planners run, and must accept them.
 """
 
+import json
 import logging
 import os
+import re
 import shlex
 import shutil
 import sys
@@ -54,10 +56,23 @@ class Stage:
     def has(self, key, address=""):
         return "kvs" in self.oracle.call(address or self.hosts[0].address, "kv/range", key=encode(key))
 
+    def compact(self):
+        address = self.hosts[0].address
+        revision = self.oracle.call(address, "kv/range", key=encode("first"))["header"]["revision"]
+        self.oracle.call(address, "kv/compaction", revision=revision, physical=True)
+
+    def evidence(self):
+        """The IDs of what `doctor` finds on the hosts."""
+        return set(re.findall(r'"id": "(data-damaged|log-missing)"', json.dumps(self.run("doctor member-down", 1))))
+
+    def findings(self, line, code):
+        return [finding["id"] for finding in self.run(line, code)["findings"]]
+
     def run(self, line, code=0, on_event=None):
         operator = self.operator
         result = operator.invoke(operator.workstation, shlex.split(line), on_event or operator.control_member)
         assert result.code == code, result.log
+        self.messages = {message.id for message in result.messages}
         return result.output
 
     def recover(self, flags="", *, steps):
@@ -101,8 +116,7 @@ def quiet(stage):
     stage.oracle.call(first.address, "cluster/member/remove", ID=listed["ID"])
     stage.recover(steps=[])
     removed.power_off()
-    revision = stage.oracle.call(first.address, "kv/range", key=encode("first"))["header"]["revision"]
-    stage.oracle.call(first.address, "kv/compaction", revision=revision)
+    stage.compact()
     stage.recover(steps=[])
     assert not first.exists("/srv/has-run")
 
@@ -116,6 +130,7 @@ def emptied(stage):
     assert stage.stops_at("found-copy", 3) == f"recover --from m1:{SNAPSHOT}"
     host.start()
     stage.write("new", 30)
+    stage.compact()
     stage.stops_at("writes-elsewhere", 1)
     stage.run(f"recover --yes --from m1:{SNAPSHOT}")
     assert stage.has("first")
@@ -129,10 +144,31 @@ def emptied_on_purpose(stage):
     host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
     host.start()
     stage.write("new", 30)
+    assert "data-lost" in stage.findings("status", 1)
+    stage.compact()
     copies = stage.run("recover --yes", 1)["result"]["copies"]
     assert {copy["name"] for copy in copies} == {"m1", "latest", f"m1:{MEMBER}.old"}
     stage.recover("--from m1", steps=[""])
     stage.recover(steps=[])
+
+
+@scene(size=3)
+def rolled_back_and_compacted(stage):
+    """The oldest writes agree, and the lost ones can no longer be looked up."""
+    *majority, holder = stage.hosts
+    for host in majority:
+        shutil.copytree(host.path(MEMBER), host.path("/opt/earlier"))
+    stage.write("late")
+    for host in stage.hosts:
+        host.stop()
+    for host in majority:
+        host.erase_data()
+        host.path("/opt/earlier").rename(host.path(MEMBER))
+        host.start()
+    stage.write("new", 30)
+    stage.compact()
+    stage.stops_at("two-histories", 3)
+    assert stage.run(f"recover member {holder.name} --dry-run")["result"]["lost_writes"]["state"] == "some"
 
 
 @scene(actions.UnsetForce, actions.Reset, size=3)
@@ -202,6 +238,8 @@ def all_damaged(stage):
         shutil.rmtree(host.path(f"{MEMBER}/wal"))
     (step,) = stage.run("recover --dry-run")["result"]["steps"]
     assert step["command"] == "balsadm recover data --from m2"
+    assert stage.messages & {"loss.history", "loss.unexamined", "loss.incomplete"} == {"loss.incomplete"}
+    assert stage.evidence() == {"data-damaged", "log-missing"}
 
 
 @scene(actions.RenewCertificates, actions.SalvageData, has_tls=True)
@@ -239,6 +277,7 @@ def mistyped_member(stage):
     host.stop()
     host.start()
     stage.run(f"{stage.stops_at('unstarted-voters', 3)} --yes")
+    assert "rebuild.kept" in stage.messages and not stage.messages & {"quorum.startable", "loss.unexamined"}
     assert stage.has("first")
 
 

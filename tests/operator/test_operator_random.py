@@ -100,6 +100,15 @@ def test_a_seed_on_real_systemd_with_real_etcd(seed, tmp_path):
 
 
 @pytest.mark.soak(release=False)
+@pytest.mark.parametrize("seed", range(1, 6))
+def test_a_fix_by_hand_on_real_etcd(seed, tmp_path):
+    require_hosts()
+    for name in SETTINGS_PATHS:
+        INSTALLATIONS[name].require()
+    sandbox.run(f"real,{seed}-{seed},botched", tmp_path, 2400, body=PROGRAM)
+
+
+@pytest.mark.soak(release=False)
 @pytest.mark.parametrize("fault", PLANTED)
 def test_a_planted_fault_is_found(fault, tmp_path):
     first = PLANTED[fault].first_seed

@@ -43,7 +43,7 @@ def _claim_of(message, revision):
             return Claim(count_max=message.fields["count"])
         case "loss.serving":
             return Claim(revision + 1)
-        case "loss.unexamined" | "loss.uncompared":
+        case "loss.unexamined" | "loss.incomplete" | "loss.uncompared":
             return Claim()
     raise AssertionError(f"the oracle cannot check this statement: {message}")
 

@@ -36,12 +36,14 @@ from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
 from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.evidence import DataState
 from balsad.balsadm.survey.facts import Facts, address, members_of
 from balsad.client.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.backup.timelines.health import BackupHealth
     from balsad.balsadm.survey.cluster_client import ClusterClient
     from balsad.balsadm.survey.host_evidence import Visit
 
@@ -118,6 +120,9 @@ def gather(
     """Add the `wanted` sources to the facts. `ids` are the checks that were requested by name."""
     connection = sources.session.connection
     gatherer = Gatherer(facts, sources.session.client, sources.session.loop)
+    # `recover` compares the hashes and the backups once it has replaced a member's lost data.
+    has_lost_data = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
+    awaits_replacement = "member-down" in ids and facts.has_quorum and has_lost_data
     if CERTIFICATES in wanted:
         is_own = connection.cert and not connection.borrowed_from
         _gather_certificates(sources, gatherer, [connection.cert] if is_own else [])
@@ -131,11 +136,9 @@ def gather(
         if USERS in wanted:
             gatherer.users()
         if HASHES in wanted:
-            # `recover` compares them once it has replaced the lost data.
-            awaits_repair = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
-            is_wanted = "hash-differs" in ids and not ("member-down" in ids and facts.has_quorum and awaits_repair)
+            is_wanted = "hash-differs" in ids and not awaits_replacement
             gatherer.hashes(if_large="" if is_wanted else sources.output.text("doctor.too-large"))
-    if BACKUPS in wanted and (facts.members or connection.cluster is not None):
+    if BACKUPS in wanted and not awaits_replacement and (facts.members or connection.cluster is not None):
         try:
             _gather_backups(sources, gatherer)
         except Problem as problem:  # an invalid target must not hide the state of the members
@@ -213,8 +216,22 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     # An outdated policy is the same problem in both targets.
     outdated = {finding.id for finding in health.findings} & {"policy-outdated"}
     of_copy = (finding for finding in gatherer.facts.backup_findings if finding.facts.get("cause") not in outdated)
-    findings = (*health.findings, *of_copy)
+    findings = (*(item for item in health.findings if not _is_settled(item, health, gatherer.facts)), *of_copy)
     gatherer.facts = replace(gatherer.facts, backup_findings=findings, backup_health=health)
+
+
+def _is_settled(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
+    """Whether it is about a loss that the survey has examined itself, or that the operator has accepted."""
+    if finding.id != "data-lost":
+        return False
+    from balsad.balsadm.backup.timelines.health import OVERTAKEN
+    from balsad.balsadm.survey.copies.choices import declined_until
+
+    if facts.are_copies_read:
+        return finding.facts.get("state") == OVERTAKEN
+    cluster_id = next((member.cluster_id for member in facts.members if member.is_alive), "")
+    current = DataCopy(kind=CopyKind.MEMBER, name="", cluster_id=cluster_id, revision=health.revision)
+    return 0 < health.lost_ms / 1000 <= declined_until(current, began_at=0)
 
 
 def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:

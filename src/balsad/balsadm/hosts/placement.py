@@ -61,6 +61,11 @@ def fingerprint(host: MemberHost) -> str:
     return machine_of(host).run(_script(host).call("fingerprint"))
 
 
+def lacks_log(files: str) -> bool:
+    """Whether a `fingerprint` is that of a db file without any WAL file."""
+    return files.startswith("*.wal")
+
+
 def place(host: MemberHost, archive: str, stamp: str, expected: str | None = None) -> None:
     """Fails with CHANGED, and moves nothing, unless the old data has the `expected` fingerprint."""
     command = _script(host, stamp, expected).call("receive_data", os.path.getsize(archive))

@@ -68,6 +68,8 @@ class HostEvidence:
     """Whether that error is known to have nothing to do with its data."""
     log_command: str = ""
     data: DataState = DataState.UNKNOWN
+    lacks_log: bool = False
+    """Whether its WAL is absent, rather than unreadable."""
     data_dir: str = ""
     other_data_dir: str = ""
     """A directory nearby that has a member's data, if its own has none."""

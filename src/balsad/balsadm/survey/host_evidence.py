@@ -256,6 +256,7 @@ class HostExaminer:
             return replace(evidence, data=DataState.MISSING)
         if position.reason or position.db_reason or not position.db_revision:
             reason = position.reason or position.db_reason or self.texts("evidence.no-database")
+            evidence = replace(evidence, lacks_log=placement.lacks_log(position.fingerprint))
             return replace(evidence, data=DataState.DAMAGED, reason=reason)
         if position.is_log_truncated:
             reason = self.texts("evidence.log-truncated", index=position.index, applied=position.db_index)

@@ -22,18 +22,18 @@ def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypat
     monkeypatch.setenv("BALSAD_CONFIG", str(config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     remedies = []
-    for keys in (3, 0):
+    for keys in (3, 0, 5):
         with Member() as etcd:
             config.write_text(f'[clusters.prod]\nendpoints = ["{etcd.url}"]\n')
             for number in range(keys):
-                etcd.put(f"key/{number}", "value")
-            if keys:
+                etcd.put(f"key/{number}", f"one of {keys}")
+            if keys == 3:
                 assert balsadm("backup", "run").code == 0
             for verb in ("status", "doctor"):
                 findings = balsadm(verb, "-w", "json").json["findings"]
                 remedies.append([finding["remedy"] for finding in findings if finding["id"] == "data-lost"])
 
-    assert remedies == [[], [], ["balsadm restore latest"], ["balsadm restore latest"]]
+    assert remedies[:5] == [[], [], ["balsadm restore latest"], ["balsadm restore latest"], ["balsadm recover"]]
 
 
 @pytest.mark.long

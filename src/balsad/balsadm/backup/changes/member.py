@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -117,7 +118,7 @@ class Overlap:
             self.stream.cancel()
 
 
-async def open_overlap(member: Client, first: int, last: int) -> Overlap:
+async def open_overlap(member: Client, first: int, last: int, deadline: float | None = None) -> Overlap:
     """Watch all keys and read the revisions `first` to `last`, as far as they are not compacted.
 
     The member must have reached `last`. Raises StreamEndedError, RequestError.
@@ -125,7 +126,8 @@ async def open_overlap(member: Client, first: int, last: int) -> Overlap:
     # Before 3.5.16, a watch that starts at the compaction revision omits its deletes. Start one earlier to find out.
     start, compacted = max(1, min(first - 1, last)), 0
     while compacted <= last:
-        overlap = Overlap(await member.channel.stream(WATCH, require_leader=True), compacted=compacted)
+        stream = await member.channel.stream(WATCH, deadline=deadline, require_leader=True)
+        overlap = Overlap(stream, compacted=compacted)
         try:
             await _read_overlap(member, overlap, start, first, last)
         except CompactedError as error:
@@ -137,6 +139,16 @@ async def open_overlap(member: Client, first: int, last: int) -> Overlap:
         else:
             return overlap
     return Overlap(compacted=compacted)
+
+
+async def compare_events(client: Client, anchor: Anchor, revision: int, timeout_s: float = _OVERLAP_S) -> Break | None:
+    """None if the cluster, which has reached `revision`, has the events of the anchor."""
+    if anchor.first <= anchor.revision <= revision:
+        with suppress(RequestError, StreamEndedError):  # this user may not watch all keys
+            overlap = await open_overlap(client, anchor.first, anchor.revision, client.loop.time() + timeout_s)
+            overlap.close()
+            return overlap.check(anchor)
+    return Break(Reason.UNVERIFIED)
 
 
 async def _read_overlap(member: Client, overlap: Overlap, start: int, first: int, last: int) -> None:

@@ -14,6 +14,7 @@ from typing import Final
 from balsad.balsadm.backup.archive import Archive, Backup
 from balsad.balsadm.backup.changes.chain import Span
 from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S
+from balsad.balsadm.backup.changes.member import compare_events
 from balsad.balsadm.backup.changes.standby import is_elsewhere
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.generations import load_generation
@@ -35,7 +36,8 @@ from balsad.balsadm.backup.timelines.outcomes import (
 from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.timelines.store import newest_anchor
+from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, addresses_of
 from balsad.balsadm.backup.timelines.users import users_periods
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
@@ -57,6 +59,11 @@ OLD_HOURS: Final = 25
 _RECHECK_S: Final = 1.0
 _RECHECK_S_MAX: Final = 5.0
 """With a longer `max-lag`, no command waits for the archiver."""
+_COMPARED_REVISIONS_MAX: Final = 10_000
+"""For a watch that starts in the past, etcd loads all later revisions at once."""
+_COMPARISON_S: Final = 1.0
+OVERTAKEN: Final = "overtaken"
+"""The state of `data-lost` once new writes have taken the cluster past the revision that it lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,6 +121,8 @@ class BackupHealth:
     is_target_full: bool = False
     is_cluster_behind: bool = False
     """The cluster's revision is lower than a stored one: it lost data or was restored."""
+    lost_ms: int = 0
+    """When the timeline ends whose writes the cluster lacks; 0 if it lacks none."""
     expiring: frozenset[str] = frozenset()
     """Backups that retention will remove."""
     guards: tuple[GuardRecord, ...] = ()
@@ -137,11 +146,39 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         # After an idle period, the first write looks old until the archiver has stored it.
         time.sleep(max(_RECHECK_S, max_lag_s))
         history, health = read()
+    if (lost := _overtaken_timeline(settings.session, archive, history, health)) is not None:
+        facts = {"state": OVERTAKEN, "revision": revision, "saved": lost.reached}
+        finding = Finding(id="data-lost", about=health.cluster, severity="error", remedy="balsadm recover", facts=facts)
+        health = replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
     health = replace(health, expiring=frozenset(backup.name for backup in expiring))
     health = _with_newest_segment(settings, archive, history, _with_key_state(settings, health))
     return _with_guards(settings, archive, health)
+
+
+def _overtaken_timeline(
+    session: ClusterSession, archive: Archive, history: ClusterHistory, health: BackupHealth
+) -> StoredTimeline | None:
+    """The timeline whose last writes the cluster lacks, although it has reached their revisions."""
+    current = history.current
+    if current is None or not health.revision or health.is_cluster_behind:
+        return None
+    if current.timeline.is_emptied and time.time() - current.timeline.started_ms / 1000 < NEW_TIMELINE_S:
+        for previous in history.timelines[-2:-1]:
+            if previous.reached > 1 and furthest(previous) is not None:
+                return previous
+    is_archived = health.is_continuous and not health.is_lagging  # the archiver compares the events itself
+    if is_archived or health.lag_revisions > _COMPARED_REVISIONS_MAX:
+        return None
+    anchor = newest_anchor(ChangeStore(archive.target, current.timeline.directory), current)
+    difference = session.call(compare_events(session.client, anchor, health.revision, _COMPARISON_S))
+    return current if difference is not None and difference.reason in DIVERGED else None
+
+
+def _end_ms(stored: StoredTimeline) -> int:
+    point = furthest(stored)
+    return (point and point.time_ms) or stored.timeline.started_ms
 
 
 def _identity(settings: BackupSettings) -> ClusterIdentity:
@@ -316,6 +353,8 @@ def assess(
         new_timeline=diverged[-1] if diverged else None,
         is_cluster_behind=revision > 0 and (is_reset or revision < _settled_revision(current, now)),
     )
+    if health.is_cluster_behind:
+        health = replace(health, lost_ms=_end_ms(history.timelines[-2:][0] if is_reset else current))
     health = replace(health, is_lagging=health.is_continuous and _is_lagging(current, health, now, max_lag_s))
     return replace(health, findings=tuple(_findings(history, health, now)))
 

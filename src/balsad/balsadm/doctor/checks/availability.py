@@ -82,6 +82,8 @@ def host_fields(member: MemberFacts) -> dict[str, object]:
         fields |= {"id": "address-lost", "addresses": ", ".join(host.addresses)}
     elif host.other_data_dir:
         fields |= {"id": "data-elsewhere", "other": host.other_data_dir}
+    elif host.lacks_log:
+        fields["id"] = "log-missing"
     elif host.data in _DATA_TEXTS:
         fields["id"] = _DATA_TEXTS[host.data]
     elif host.has_failed:

@@ -104,7 +104,7 @@ class DataGate:
         was_implied = displacement.stops_cluster and LOST_WRITES not in self._journal.facts
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving
-        self._report(assessment.lost)
+        self._report(assessment)
         if unread := [position.name for position in assessment.positions if position.is_reported]:
             self._output.say("operation.files-unread", members=", ".join(unread))
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
@@ -154,7 +154,7 @@ class DataGate:
         if names := lost.beyond(self._announced):
             raise Problem("writes-unannounced", members=", ".join(names))
         if (lost.members, lost.uncompared) != (self._announced.members, self._announced.uncompared):
-            self._report(lost)
+            self._report(assessment)
         self._output.result[LOST_WRITES] = lost.as_result()
         self._announced = replace(lost, serving=self._announced.serving)
         self.record()
@@ -223,8 +223,8 @@ class DataGate:
 
         return [position for position, pid in zip(positions, pids, strict=True) if serves(position, pid)]
 
-    def _report(self, lost: LostWrites) -> None:
-        output = self._output
+    def _report(self, assessment: _Assessment) -> None:
+        output, lost = self._output, assessment.lost
         output.result[LOST_WRITES] = lost.as_result()
         key_losses = [loss for loss in lost.members if loss.kind != LossKind.NO_KEYS]
         for loss in key_losses:
@@ -236,8 +236,11 @@ class DataGate:
             output.say("loss.uncompared", members=", ".join(lost.uncompared))
         if lost.serving:
             output.say("loss.serving", members=", ".join(lost.serving))
-        if lost.unexamined:
-            output.say("loss.unexamined", members=", ".join(lost.unexamined))
+        with_data = {*lost.damaged, *(position.name for position in assessment.positions if position.has_writes)}
+        if names := [name for name in lost.unexamined if name not in with_data]:
+            output.say("loss.unexamined", members=", ".join(names))
+        if names := [name for name in lost.unexamined if name in with_data]:
+            output.say("loss.incomplete", members=", ".join(names))
         if not (key_losses or lost.serving or lost.unexamined or lost.uncompared):
             output.say("loss.none")
             if not (lost.members or lost.keys_only):

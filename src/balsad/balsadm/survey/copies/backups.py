@@ -1,30 +1,47 @@
-"""Compares the newest timelines of the backup target with a serving cluster. It downloads no full backup."""
+"""Compares the newest timelines of the backup target with a serving cluster."""
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import contextmanager
+from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.backup.changes.member import StreamEndedError, open_overlap
+from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.changes.member import compare_events
+from balsad.balsadm.backup.changes.restore import OtherHistoryError, build
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.anchor import Anchor
 from balsad.balsadm.backup.timelines.by_revision import furthest
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
+from balsad.balsadm.backup.timelines.outcomes import RestorePoint
 from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, addresses_of
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.file import reading
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.relations import before_restart
+from balsad.balsadm.survey.data.sampled_writes import Sample, sample_of
 from balsad.balsadm.survey.facts import Facts
 from balsad.client.client import Client
-from balsad.errors import RequestError
+from balsad.server.offline.db_file import open_view
 
 _TIMELINES_MAX: Final = 4
 
 
-def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[tuple[DataCopy, Anchor]]:
+@dataclass(frozen=True, slots=True)
+class BackupCopy:
+    copy: DataCopy
+    anchor: Anchor
+    archive: Archive
+    point: RestorePoint
+
+
+def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupCopy]:
     """Since balsadm's last rebuild. Each has the relation that the target itself records. Raises Problem."""
     archive = settings.recent_archive(patient=False)
     own = addresses_of([*facts.endpoints, *(url for member in facts.members for url in member.client_urls)])
@@ -43,7 +60,8 @@ def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[tuple[D
                 path=archive.target.url,
                 timeline=stored.label,
             )
-            yield copy, newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
+            anchor = newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
+            yield BackupCopy(copy, anchor, archive, point)
 
 
 def _recorded_relation(revision: int, successor: StoredTimeline, now: float) -> Relation:
@@ -54,18 +72,27 @@ def _recorded_relation(revision: int, successor: StoredTimeline, now: float) -> 
     return Relation.DIVERGED if is_cut else Relation.CONTAINED
 
 
-async def relate_timeline(client: Client, copy: DataCopy, anchor: Anchor, revision: int) -> Relation:
-    """What the target records stands unless the cluster, which is at `revision`, still has the events to compare."""
-    is_recorded = copy.relation is not Relation.CONTAINED
-    if copy.revision > revision:
-        return copy.relation if is_recorded else Relation.AHEAD
-    if not anchor.first <= anchor.revision <= revision:
-        return copy.relation
-    try:
-        with closing(await open_overlap(client, anchor.first, anchor.revision)) as overlap:
-            difference = overlap.check(anchor)
-    except (RequestError, StreamEndedError):  # this user may not watch all keys
-        return copy.relation
+async def relate_timeline(client: Client, backup: BackupCopy, revision: int) -> Relation | None:
+    """None if the target records no loss, and the cluster, which is at `revision`, has no events to compare."""
+    recorded = None if backup.copy.relation is Relation.CONTAINED else backup.copy.relation
+    if backup.copy.revision > revision:
+        return recorded or Relation.AHEAD
+    difference = await compare_events(client, backup.anchor, revision)
     if difference is None:
         return Relation.CONTAINED
-    return Relation.DIVERGED if difference.reason in DIVERGED and not is_recorded else copy.relation
+    return recorded or (Relation.DIVERGED if difference.reason in DIVERGED else None)
+
+
+@contextmanager
+def downloaded(settings: BackupSettings, backup: BackupCopy) -> Iterator[Sample]:
+    """Raises Problem, OSError."""
+    identities, point = settings.identities(), backup.point
+    store = ChangeStore(backup.archive.target, point.stored.timeline.directory, identities)
+    with scratch_dir(os.environ, "restores") as directory:
+        path = os.path.join(directory, "db")
+        try:
+            build(backup.archive, store, point.chain, identities, path)
+        except OtherHistoryError as error:
+            raise Problem("system", path=backup.copy.name, reason="its changes do not continue its backup") from error
+        with reading(backup.copy.name), open_view(path) as view:
+            yield sample_of(view)

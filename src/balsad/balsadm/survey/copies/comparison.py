@@ -4,6 +4,7 @@
     has a quorum, and a failed member                 that member's files; all copies only if it has other writes
     serves with all members, or has no quorum         also leads, old directories, snapshots and backups
     needs a new cluster, and there is a choice        also a salvage of each damaged member that could win
+    has new data, and has compacted a backup's end    also that backup's db file
 
 Whatever cannot be read is recorded as `Unread`, and skipped.
 """
@@ -28,7 +29,7 @@ from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.conditions import Answers, Condition
 from balsad.balsadm.survey.copies import reading
-from balsad.balsadm.survey.copies.backups import relate_timeline, stored_timelines
+from balsad.balsadm.survey.copies.backups import BackupCopy, downloaded, relate_timeline, stored_timelines
 from balsad.balsadm.survey.copies.choices import declined_until
 from balsad.balsadm.survey.copies.leads import follow_leads, initial_members, peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
@@ -38,12 +39,15 @@ from balsad.balsadm.survey.copies.relations import (
     CurrentData,
     is_declined,
     lacks_entries,
+    may_be_rolled_back,
     relate,
     unapplied_writes,
+    writes_after_fork,
 )
 from balsad.balsadm.survey.data.histories import Match, compare_logs, has_same_history
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions
-from balsad.balsadm.survey.data.sampled_writes import look_up_in_member, look_up_on_host
+from balsad.balsadm.survey.data.sampled_writes import Sample, contradicts_host, look_up_in_member, look_up_on_host
+from balsad.balsadm.survey.data.surviving_keys import KeyListing
 from balsad.balsadm.survey.evidence import DataState
 from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread, address
 from balsad.balsadm.survey.host_evidence import Visit
@@ -195,6 +199,7 @@ class _Comparison:
         rivals = {rival.name for rival in self.facts.rivals}
         serving = [item for item in self.facts.voters if item.health is Health.HEALTHY and item.name not in rivals]
         self.serving = max(serving, key=lambda member: member.name in search.hosts, default=None)
+        self.listing = KeyListing()
         self.intact = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
         logs = [read for read in self.found if read.copy.name in self.intact and not read.copy.is_damaged]
         self.newest = None if self.facts.has_quorum else max(logs, key=lambda read: read.position.end, default=None)
@@ -210,9 +215,7 @@ class _Comparison:
         current = self._current_data(own)
         others = [read for read in self.found if read is not self.newest]
         copies = [replace(self._measured(read), relation=self._relate(read, current)) for read in others]
-        for copy, anchor in timelines:
-            relation = self.session.call(relate_timeline(self.session.client, copy, anchor, current.revision))
-            copies.append(replace(copy, relation=relation))
+        copies += [replace(backup.copy, relation=self._relate_backup(backup, current)) for backup in timelines]
         for copy in (copy for copy in copies if copy.relation is Relation.FOREIGN):
             self.search.skip(copy.name, self.search.sources.output.text("copy.foreign"))
         related = (copy for copy in copies if copy.relation is not Relation.FOREIGN)
@@ -251,41 +254,69 @@ class _Comparison:
         is_forgotten = position.db_revision > 1 and any(
             member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
         )
-        samples = self._look_up(read, current.revision)
+        samples = self._look_up(read.copy, read.sample, current)
         if Match.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
             samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
         is_forgotten &= Match.SAME not in samples
         evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
         relation = relate(read.copy, evidence, current)
+        if relation is not Relation.CONTAINED:
+            return relation
+        is_continued = self._is_continued(read.copy, read.sample, current)
         indexes = unapplied_writes(position, [other.position for other in self.found])
-        if relation is Relation.CONTAINED and indexes and (log := self._current_log) is not None:
-            return relate(
-                read.copy, replace(evidence, has_other_entries=lacks_entries(log, position, indexes)), current
-            )
-        return relation
+        if (indexes or (position.writes and not is_continued)) and (log := self._current_log) is not None:
+            indexes += [] if is_continued else writes_after_fork(log, position)
+            evidence = replace(evidence, has_other_entries=lacks_entries(log, position, indexes))
+        return relate(read.copy, evidence, current)
+
+    def _relate_backup(self, backup: BackupCopy, current: CurrentData) -> Relation:
+        copy, sources = backup.copy, self.search.sources
+        relation = self.session.call(relate_timeline(self.session.client, backup, current.revision))
+        if relation is None and copy.revision > 1 and may_be_rolled_back(copy, current):
+            sources.output.status("copy.downloads", name=copy.name)
+            with self.search.skipping(copy.name), downloaded(sources.backups, backup) as sample:
+                evidence = CopyEvidence(applied=copy.revision, samples=self._look_up(copy, sample, current))
+                if (relation := relate(copy, evidence, current)) is Relation.CONTAINED:
+                    self._is_continued(copy, sample, current)
+        return relation or Relation.CONTAINED
+
+    def _is_continued(self, copy: DataCopy, sample: Sample, current: CurrentData) -> bool:
+        """Whether the current data has the copy's last write. If not, and a loss is plausible, the copy is named."""
+        if not sample.writes or Match.SAME in self._look_up(copy, sample.end, current):
+            return True
+        if may_be_rolled_back(copy, current):
+            self.search.skip(copy.name, self.search.sources.output.text("copy.inconclusive"))
+        return False
 
     def _shares_log(self, position: DataPosition) -> bool:
         log = self._current_log
         return log is not None and not position.is_log_truncated and compare_logs(log, position) is Match.SAME
 
-    def _look_up(self, read: ReadCopy, revision: int) -> set[Match]:
-        sample = {row: write for row, write in read.sample.items() if write.mod_revision <= revision}
-        session, host = self.session, self.newest.host if self.newest else None
-        with self.search.skipping(read.copy.name):
-            if sample and self.serving is not None:
-                call = call_endpoint(
-                    session.client,
-                    self.serving.endpoint,
-                    lambda client: look_up_in_member(sample, client, session.timeout_s),
-                )
-                try:
-                    return session.loop.run(call)
-                except (PermissionDeniedError, UserEmptyError):
-                    if (host := self.search.hosts.get(self.serving.name)) is None:
-                        raise
-            if sample and host is not None:
-                return look_up_on_host(sample, host)
+    def _look_up(self, copy: DataCopy, whole: Sample, current: CurrentData) -> set[Match]:
+        sample = whole.until(current.revision)
+        with self.search.skipping(copy.name):
+            if sample.writes and self.serving is not None:
+                return self._look_up_in_member(sample, self.serving)
+            if sample.writes and self.newest is not None:
+                return look_up_on_host(sample, self.newest.host)
         return set()
+
+    def _look_up_in_member(self, sample: Sample, member: MemberFacts) -> set[Match]:
+        session, host = self.session, self.search.hosts.get(member.name)
+        call = call_endpoint(
+            session.client,
+            member.endpoint,
+            lambda client: look_up_in_member(sample, client, session.timeout_s, self.listing),
+        )
+        try:
+            matches = session.loop.run(call)
+        except (PermissionDeniedError, UserEmptyError):
+            if host is None:
+                raise
+            return look_up_on_host(sample, host)
+        if self.listing.is_partial and sample.contradicts and host is not None and contradicts_host(sample, host):
+            matches.add(Match.DIFFERENT)
+        return matches
 
     @cached_property
     def _current_log(self) -> DataPosition | None:

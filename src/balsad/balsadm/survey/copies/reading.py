@@ -44,7 +44,9 @@ def name_of_path(host: MemberHost, path: str) -> str:
 def of_server(kind: CopyKind, host: MemberHost, position: DataPosition) -> ReadCopy:
     """Raises Problem."""
     copy = _describe(kind, host, f"{host.data_dir}/member", position)
-    return ReadCopy(replace(copy, name=host.name), host, position, read_sample(host) if position.db_revision else {})
+    return ReadCopy(
+        replace(copy, name=host.name), host, position, read_sample(host) if position.db_revision else Sample()
+    )
 
 
 def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str]) -> ReadCopy | None:

@@ -9,7 +9,7 @@ if one of its sampled writes differs from the current data, and none agrees. The
     is apart, was written after that, and belongs to no server              FOREIGN
     has a sampled write that differs                                        DIVERGED
     has applied a revision that the current data cannot reach               AHEAD
-    has an acknowledged write only in its log, and the current log lacks it DIVERGED
+    has an acknowledged write in its log, and the current log lacks it      DIVERGED
     anything else                                                           CONTAINED
 """
 
@@ -71,6 +71,12 @@ def before_restart(age_s: float) -> Relation:
     return Relation.PREDECESSOR if age_s < _ESTABLISHED_S else Relation.DIVERGED
 
 
+def may_be_rolled_back(copy: DataCopy, current: CurrentData) -> bool:
+    """Whether the members got new data after the copy was written, recently and for no known reason."""
+    is_recent = current.now - current.began_at < _ESTABLISHED_S
+    return 0 < int(copy.written_at) <= current.began_at and is_recent and not is_declined(copy, current)
+
+
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     """A rebuild raises the revision. So can a restore by hand, which does not say what the old directories had."""
     is_older = copy.revision // REVISIONS_AHEAD < current.revision // REVISIONS_AHEAD
@@ -88,6 +94,13 @@ def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> li
 
     unapplied = (index for index in position.writes if index > position.db_index)
     return [index for index in unapplied if index <= position.commit or is_on_quorum(index)]
+
+
+def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:
+    """The indexes of its applied writes after the last request that both logs have. A restored log shares none."""
+    shared = [index for index, checksum in position.checksums.items() if current.checksums.get(index) == checksum]
+    fork = max(shared, default=position.db_index)
+    return [index for index in position.writes if fork < index <= position.db_index]
 
 
 def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:

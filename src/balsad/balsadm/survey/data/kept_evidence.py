@@ -115,9 +115,8 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
     )
     if kept.history(position) is Match.DIFFERENT:
         return kept  # samples could not change that
-    reached = {row: put for row, put in sample.items() if put.mod_revision <= revision}
     endpoints = [member.endpoint for member in alive if member.revision == revision]
-    return replace(kept, samples=_compare_with_cluster(cluster, reached, endpoints))
+    return replace(kept, samples=_compare_with_cluster(cluster, sample.until(revision), endpoints))
 
 
 def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Match:
@@ -129,4 +128,4 @@ def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Seq
         except (PermissionDeniedError, UserEmptyError):
             return Match.UNKNOWN
 
-    return cluster.settled(compare) if sample else Match.UNKNOWN
+    return cluster.settled(compare) if sample.writes else Match.UNKNOWN

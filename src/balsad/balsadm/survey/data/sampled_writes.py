@@ -9,21 +9,30 @@ history. The history is DIFFERENT if one sampled write differs, the SAME if one 
     has compacted it, or has not reached it                                 UNKNOWN
 
 A running member also shows a difference by a key that has outlived a sampled deletion, or that it had created at
-another revision before a compacted put.
+another revision, or has in no later version, since a compacted put. Unless the sample's last write is found, the keys
+of the kept data are also looked up in the sampled file: see surviving_keys.py.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from typing import Final, TypeAlias, TypeVar
-
-from google.protobuf.message import DecodeError
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.data.histories import Match, combine
 from balsad.balsadm.survey.data.remote_db import read_db
+from balsad.balsadm.survey.data.surviving_keys import (
+    KeyListing,
+    SurvivingKey,
+    contradicts,
+    decode_write,
+    keys_in_db,
+    read_writes,
+)
 from balsad.client.client import Client
 from balsad.errors import CompactedError
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision
@@ -34,15 +43,38 @@ from balsad.server.storage import DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
 
 T = TypeVar("T")
-Sample: TypeAlias = Mapping[bytes, KeyValue]
-"""Writes, by their key in the bucket `key`. A deletion has version 0."""
 _ROWS: Final = 8
 """From each end. The newest rows differ first, and the oldest are the most likely to survive a compaction."""
 
 
+@dataclass(frozen=True, slots=True)
+class Sample:
+    writes: Mapping[bytes, KeyValue] = field(default_factory=dict)
+    """By their key in the bucket `key`. A deletion has version 0."""
+    revision: int = 0
+    """Of the file."""
+    contradicts: Callable[[Sequence[SurvivingKey]], bool] | None = None
+    """Looks keys up in the file."""
+
+    def until(self, revision: int) -> Sample:
+        return replace(self, writes={row: put for row, put in self.writes.items() if put.mod_revision <= revision})
+
+    @property
+    def end(self) -> Sample:
+        """The writes of its last revision. Data that has one of them continues the file."""
+        return Sample({row: put for row, put in self.writes.items() if put.mod_revision == self.revision})
+
+
 def read_sample(host: MemberHost, path: str = "") -> Sample:
     """Empty if the db file cannot be read. Raises Problem for an unreachable host."""
-    return _read_if_readable(host, _sample, path) or {}
+
+    def contradicts_on_host(keys: Sequence[SurvivingKey]) -> bool:
+        txid = _read_if_readable(host, lambda view: view.txid if contradicts(view, keys) else None, path)
+        # A running member reuses pages, which can hide a row from the reader.
+        return txid is not None and txid == _read_if_readable(host, lambda view: view.txid, path)
+
+    sample = _read_if_readable(host, sample_of, path)
+    return Sample() if sample is None else replace(sample, contradicts=contradicts_on_host)
 
 
 def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
@@ -54,22 +86,21 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
         return None
 
 
-def _sample(view: View) -> Sample:
-    buckets, newest = FileBuckets("", view), max(0, last_revision(view) - _ROWS + 1)
-    rows = [row for start in (0, newest) for row in buckets.scan(schema.KEY, start.to_bytes(8), None, _ROWS)]
-    # A restore marks its new revision with an empty row.
-    sample = {row: _decode(value) for row, value in rows if value}
-    for row, write in sample.items():
-        if not write.version:
-            write.mod_revision = schema.decode_revision(row)[0]
-    return sample
+def sample_of(view: View) -> Sample:
+    """It can be compared while `view` is open."""
+    writes = read_writes(view, 0, _ROWS) | read_writes(view, last_revision(view) - _ROWS + 1, _ROWS)
+    return Sample(writes, store_revision(view), partial(contradicts, view))
 
 
-def _decode(value: bytes) -> KeyValue:
-    try:
-        return KeyValue.FromString(value)
-    except DecodeError as error:
-        raise ValueError(str(error)) from error
+def _is_open(sample: Sample, matches: Mapping[bytes, Match]) -> bool:
+    """Whether the sampled writes show neither a difference nor that the kept data continues the file."""
+    return Match.DIFFERENT not in matches.values() and Match.SAME not in map(matches.get, sample.end.writes)
+
+
+def contradicts_host(sample: Sample, host: MemberHost) -> bool:
+    """The host's member may be running. Raises Problem for an unreachable host."""
+    keys = _read_if_readable(host, lambda view: keys_in_db(view, sample.revision))
+    return bool(keys and sample.contradicts and sample.contradicts(keys))
 
 
 def compare_with_host(sample: Sample, host: MemberHost) -> Match:
@@ -96,18 +127,21 @@ def look_up_in_db(sample: Sample, view: View) -> set[Match]:
 
     def compare(row: bytes, put: KeyValue) -> Match:
         if value := FileBuckets("", view).get(schema.KEY, row):
-            return Match.SAME if _decode(value) == put else Match.DIFFERENT
+            return Match.SAME if decode_write(value) == put else Match.DIFFERENT
         return Match.DIFFERENT if compacted < put.mod_revision <= revision else Match.UNKNOWN
 
-    return {compare(row, put) for row, put in sample.items() if not schema.decode_revision(row)[2]}
+    matches = {row: compare(row, put) for row, put in sample.writes.items() if not schema.decode_revision(row)[2]}
+    if sample.contradicts and _is_open(sample, matches) and sample.contradicts(keys_in_db(view, sample.revision)):
+        return {*matches.values(), Match.DIFFERENT}
+    return set(matches.values())
 
 
 async def compare_with_member(sample: Sample, client: Client, timeout_s: float) -> Match:
     """The member must have reached the sample's revisions. Raises RequestError."""
-    return combine(await look_up_in_member(sample, client, timeout_s))
+    return combine(await look_up_in_member(sample, client, timeout_s, KeyListing()))
 
 
-async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> set[Match]:
+async def look_up_in_member(sample: Sample, client: Client, timeout_s: float, listing: KeyListing) -> set[Match]:
     """The verdicts on the single writes. Raises RequestError."""
 
     async def compare(put: KeyValue) -> Match:
@@ -118,10 +152,14 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
             if not kvs or kvs[0].create_revision > put.mod_revision:
                 return Match.UNKNOWN
             if put.version and kvs[0].mod_revision > put.mod_revision:
-                return Match.UNKNOWN if kvs[0].create_revision == put.create_revision else Match.DIFFERENT
+                may_follow = kvs[0].create_revision == put.create_revision and kvs[0].version > put.version
+                return Match.UNKNOWN if may_follow else Match.DIFFERENT
         if not put.version:
             return Match.DIFFERENT if kvs and kvs[0].create_revision < put.mod_revision else Match.UNKNOWN
         is_equal = bool(kvs) and (kvs[0].mod_revision, kvs[0].value) == (put.mod_revision, put.value)
         return Match.SAME if is_equal else Match.DIFFERENT
 
-    return {await compare(put) for put in sample.values()}
+    matches = {row: await compare(put) for row, put in sample.writes.items()}
+    if sample.contradicts and _is_open(sample, matches) and sample.contradicts(await listing.read(client, timeout_s)):
+        return {*matches.values(), Match.DIFFERENT}
+    return set(matches.values())

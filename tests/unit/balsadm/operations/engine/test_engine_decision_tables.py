@@ -24,7 +24,7 @@ from balsad.balsadm.survey.data.kept_data import (
 )
 from balsad.balsadm.survey.data.lost_writes import LostWrites
 from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.data.sampled_writes import compare_with_data_dir
+from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema
@@ -282,4 +282,4 @@ def test_sampled_writes_are_looked_up_in_a_db_file(case: tuple, tmp_path: Path) 
         row(revision): KeyValue(key=b"k", value=value, mod_revision=revision) for revision, value in values.items()
     }
 
-    assert compare_with_data_dir(sample, str(tmp_path)) is verdict
+    assert compare_with_data_dir(Sample(sample), str(tmp_path)) is verdict
