@@ -3,6 +3,7 @@
 A scene declares the actions that it leads to. Their real planners run, and must accept them.
 """
 
+import gzip
 import json
 import logging
 import os
@@ -132,7 +133,11 @@ def emptied(stage):
     stage.write("new", 30)
     stage.compact()
     stage.stops_at("writes-elsewhere", 1)
-    stage.run(f"recover --yes --from m1:{SNAPSHOT}")
+    packed = host.path(f"{SNAPSHOT}.gz")
+    packed.write_bytes(gzip.compress(host.path(SNAPSHOT).read_bytes()))
+    shutil.copystat(host.path(SNAPSHOT), packed)
+    host.path(SNAPSHOT).unlink()
+    stage.run(f"{stage.stops_at('writes-elsewhere', 1)} --yes")
     assert stage.has("first")
 
 

@@ -21,7 +21,7 @@ _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
 _LINE: Final = re.compile(r"^(began|directory|file) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
-    r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|snapshot[^/]*\.zip$"
+    r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$"
 )
 _PAGE_BYTES: Final = 4096
 _HASH_BYTES: Final = 32
@@ -32,6 +32,10 @@ class StoredFile:
     path: str
     written_at: float
     size_bytes: int
+
+    @property
+    def is_packed(self) -> bool:
+        return self.path.endswith((".gz", ".tgz", ".zst", ".xz", ".bz2", ".zip"))
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,8 @@ Whatever cannot be read is recorded as `Unread`, and skipped.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import Final
@@ -40,6 +40,7 @@ from balsad.balsadm.survey.copies.relations import (
     is_declined,
     lacks_entries,
     may_be_rolled_back,
+    predates_new_data,
     relate,
     unapplied_writes,
     writes_after_fork,
@@ -57,6 +58,8 @@ from balsad.balsadm.survey.table.sources import needs_new_cluster
 from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
 
 _DIRECTORIES_MAX: Final = 6
+_UNPACKED_MAX: Final = 3
+_PACKED_BYTES_MAX: Final = 1 << 30
 
 
 def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
@@ -65,8 +68,9 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> 
     has_failed_member = facts.has_quorum and len(search.case.having(Condition.SERVING)) < len(facts.members)
     copies = _Comparison(search).run(reads_backups=False) if has_failed_member else []
     if not has_failed_member or facts.rivals or any(copy.is_missed for copy in copies):
-        search.read_other_copies()
-        copies = _Comparison(search).run(reads_backups=facts.has_quorum and search.has_backups)
+        with ExitStack() as scratch:
+            search.read_other_copies(scratch)
+            copies = _Comparison(search).run(reads_backups=facts.has_quorum and search.has_backups)
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
     return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
 
@@ -115,7 +119,7 @@ class _CopySearch:
                     copy = replace(copy, name=name, peer_url=member.peer_urls[0])
                 self.found.append(replace(read, copy=copy))
 
-    def read_other_copies(self) -> None:
+    def read_other_copies(self, scratch: ExitStack) -> None:
         if self.session.connection.statefulset is not None:
             return
         if not self.facts.has_quorum:
@@ -133,6 +137,28 @@ class _CopySearch:
             files[host.ssh] |= {file.path: (CopyKind.DIRECTORY, host, file) for file in old[:_DIRECTORIES_MAX]}
             files[host.ssh] |= {file.path: (CopyKind.SNAPSHOT, host, file) for file in reading.worth_reading(listing)}
         on_all(list(files.values()), self._read_files)
+        packed = [(host, file) for own in files.values() for kind, host, file in own.values() if _is_packed(kind, file)]
+        self._read_packed(sorted(packed, key=lambda pair: -pair[1].written_at), scratch)
+
+    def began_at(self, names: Sequence[str]) -> float:
+        """When the oldest data of these members was created; 0 if that is unknown."""
+        return min((listing.began_at for name, listing in self.listings.items() if name in names), default=0.0)
+
+    def _read_packed(self, files: Sequence[tuple[MemberHost, StoredFile]], scratch: ExitStack) -> None:
+        """Each needs a transfer, so only the newest are opened whose time suggests writes that the members lack."""
+        intact = (read.copy for read in self.found if read.copy.kind is CopyKind.MEMBER and not read.copy.is_damaged)
+        last_write = max((copy.written_at for copy in intact), default=0.0)
+        began_at = self.began_at(names_of(self.case.having(Condition.SERVING) or self.case.having(*INTACT)))
+        opened = 0
+        for host, file in files:
+            is_newer = needs_new_cluster(self.case) and file.written_at >= last_write
+            could_win = is_newer or predates_new_data(file.written_at, began_at, self.facts.now)
+            with self.skipping(name := reading.name_of_path(host, file.path)):
+                if could_win and opened < _UNPACKED_MAX and file.size_bytes <= _PACKED_BYTES_MAX:
+                    opened += 1
+                    self._add(CopyKind.SNAPSHOT, name, reading.of_packed(host, file, self.peers, scratch))
+                else:
+                    self.skip(name, self.sources.output.text("copy.packed"))
 
     def _list(self, host: MemberHost) -> None:
         with self.skipping(host.place):
@@ -141,11 +167,14 @@ class _CopySearch:
     def _read_files(self, files: Mapping[str, tuple[CopyKind, MemberHost, StoredFile]]) -> None:
         for kind, host, file in files.values():
             with self.skipping(name := reading.name_of_path(host, file.path)):
-                read = reading.of_file(kind, host, file, self.peers)
-                if read is None and kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
-                    self.skip(name, self.sources.output.text("copy.foreign"))
-                elif read is not None and read.position.has_writes:
-                    self.found.append(read)
+                if not _is_packed(kind, file):
+                    self._add(kind, name, reading.of_file(kind, host, file, self.peers))
+
+    def _add(self, kind: CopyKind, name: str, read: ReadCopy | None) -> None:
+        if read is None and kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
+            self.skip(name, self.sources.output.text("copy.foreign"))
+        elif read is not None and read.position.has_writes:
+            self.found.append(read)
 
     def _read_leads(self) -> list[MemberHost]:
         """Returns the hosts of the servers that turn out to belong to this cluster."""
@@ -185,6 +214,10 @@ class _CopySearch:
                 self.found.append(replace(read, copy=copy))
             return None if is_replaced else lead
         return None
+
+
+def _is_packed(kind: CopyKind, file: StoredFile) -> bool:
+    return kind is CopyKind.SNAPSHOT and file.is_packed
 
 
 def _has_readable_files(installation: Installation) -> bool:
@@ -237,8 +270,7 @@ class _Comparison:
 
     def _current_data(self, own: DataCopy) -> CurrentData:
         listings = self.search.listings
-        names = {own.name, *names_of(self.search.case.having(Condition.SERVING))}
-        began_at = min((listing.began_at for name, listing in listings.items() if name in names), default=0.0)
+        began_at = self.search.began_at([own.name, *names_of(self.search.case.having(Condition.SERVING))])
         return CurrentData(
             revision=own.revision,
             now=self.facts.now,

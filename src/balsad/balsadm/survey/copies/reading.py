@@ -7,6 +7,7 @@ import posixpath
 import re
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -14,9 +15,10 @@ from balsad.balsadm.base.journal import STAMP
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
+from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, fetched
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.data.positions import DataPosition, read_stored
@@ -61,6 +63,15 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         position = read_stored(host, db_path, f"{file.path}/wal")
     copy = replace(_describe(kind, host, file.path, position), written_at=file.written_at)
     return ReadCopy(copy, host, position, read_sample(host, db_path))
+
+
+def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: ExitStack) -> ReadCopy | None:
+    """`of_file` for a compressed snapshot, which stays unpacked on this machine until `scratch` is closed."""
+    packed = scratch.enter_context(fetched(host.ssh, file.path)) if host.ssh else file.path
+    unpacked = replace(file, path=scratch.enter_context(opened_snapshot(packed)))
+    if (read := of_file(CopyKind.SNAPSHOT, replace(host, ssh=""), unpacked, peers)) is None:
+        return None
+    return replace(read, copy=replace(read.copy, name=name_of_path(host, file.path), ssh=host.ssh, path=file.path))
 
 
 def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPosition) -> DataCopy:

@@ -73,8 +73,11 @@ def before_restart(age_s: float) -> Relation:
 
 def may_be_rolled_back(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the members got new data after the copy was written, recently and for no known reason."""
-    is_recent = current.now - current.began_at < _ESTABLISHED_S
-    return 0 < int(copy.written_at) <= current.began_at and is_recent and not is_declined(copy, current)
+    return predates_new_data(copy.written_at, current.began_at, current.now) and not is_declined(copy, current)
+
+
+def predates_new_data(written_at: float, began_at: float, now: float) -> bool:
+    return 0 < int(written_at) <= began_at and now - began_at < _ESTABLISHED_S
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:

@@ -77,6 +77,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.running": "{kind}, running",
     "copy.skipped": "Not compared with the cluster's data: {name} ({reason}).",
     "copy.foreign": "it belongs to another cluster",
+    "copy.packed": "it is compressed; unpack it there to have it compared",
     "copy.inconclusive": "the members got new data after it was written, and its last write can no longer be looked up",
     "copy.salvages": "Checking what can be salvaged from {name}.",
     "copy.downloads": "Reading the backup {name} to compare it with the cluster.",

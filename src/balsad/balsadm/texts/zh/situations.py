@@ -77,6 +77,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.running": "{kind}，运行中",
     "copy.skipped": "未与集群数据比较：{name}（{reason}）。",
     "copy.foreign": "它属于另一个集群",
+    "copy.packed": "它是压缩文件；在原处解压后即可比较",
     "copy.inconclusive": "它写入之后各成员的数据被替换过，而它的最后一次写入已无法查到",
     "copy.salvages": "正在检查可从 {name} 抢救出哪些数据。",
     "copy.downloads": "正在读取备份 {name}，以便与集群比较。",
