@@ -322,7 +322,8 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
             name: f"survey.data.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
         },
         "survey.data.positions": {
-            name: f"survey.data.histories:{name}" for name in ("has_same_history", "covers_every_quorum")
+            **{name: f"survey.data.histories:{name}" for name in ("has_same_history", "covers_every_quorum")},
+            "REVISIONS_AHEAD": "survey.copies.model:REVISIONS_AHEAD",
         },
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"

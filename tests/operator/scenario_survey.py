@@ -210,6 +210,22 @@ def restored_apart(stage):
 
 
 @scene()
+def restored_with_a_bump(stage):
+    (host,) = stage.hosts
+    host.path("/opt/saved.db").write_bytes(stage.oracle.snapshot())
+    stage.write("late")
+    host.stop()
+    host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
+    flags = {"name": "m1", "initial_cluster": f"m1={host.peer_url}", "initial_advertise_peer_urls": host.peer_url}
+    flags |= {"bump_revision": 10**9, "mark_compacted": True}
+    host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")), **flags)
+    host.path("/srv/restored/member").rename(host.path(MEMBER))
+    host.start()
+    stage.write("new", 1)
+    assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{MEMBER}.old"
+
+
+@scene()
 def only_log_deleted(stage):
     (host,) = stage.hosts
     shutil.rmtree(host.path(f"{MEMBER}/wal"))

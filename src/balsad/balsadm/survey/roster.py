@@ -29,8 +29,9 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.configured import configured_members
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.data.histories import covers_every_quorum, has_same_history
-from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 

@@ -7,11 +7,11 @@ import pytest
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import declined_until
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
 from balsad.balsadm.survey.copies.relations import CopyEvidence, CurrentData, is_declined, relate, unapplied_writes
 from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
+from balsad.balsadm.survey.data.positions import DataPosition
 
 SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 CURRENT = CurrentData(revision=100, now=3000, began_at=2000)

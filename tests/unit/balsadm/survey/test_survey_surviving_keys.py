@@ -9,7 +9,9 @@ import pytest
 
 from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.sampled_writes import compare_with_data_dir, compare_with_member, sample_of
+from balsad.balsadm.survey.data.surviving_keys import skips_revision
 from balsad.server.offline.db_file import open_view
+from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.storage import DataDir
 from balsad.testing import Member
 
@@ -56,6 +58,21 @@ def test_a_compaction_does_not_hide_a_fork(fork):
 
 def test_a_running_member_shows_a_fork_that_both_sides_have_compacted():
     assert compare("abcdefg.", "abzyyyyyyy.")[0] is Match.DIFFERENT
+
+
+@pytest.mark.parametrize("bump", [7, 10**6, 10**9])
+@pytest.mark.parametrize(("restored", "is_lost"), [("ab", True), ("abcd", False), ("abcdCD", False)])
+def test_a_round_bump_shows_the_revision_of_the_restored_snapshot(restored, is_lost, bump, tmp_path):
+    with Member() as source:
+        apply(source, restored)
+        source.stop()
+        options = {"skip_hash_check": True, "bump_revision": bump, "mark_compacted": True}
+        snapshot_restore(RestoreOptions(snapshot_path=DataDir(source.data_dir).db, data_dir=f"{tmp_path}/m", **options))
+    with Member(data_dir=f"{tmp_path}/m") as kept:
+        apply(kept, "zz.")
+
+    with open_view(DataDir(f"{tmp_path}/m").db) as view:
+        assert skips_revision(view, 1 + len("abcd")) is (is_lost and bump > 7)
 
 
 @pytest.mark.parametrize("seed", range(12))

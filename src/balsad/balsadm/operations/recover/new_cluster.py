@@ -52,10 +52,11 @@ from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, survey
 from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.data.histories import Match, has_same_history
 from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
-from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition, read_copy, read_positions
+from balsad.balsadm.survey.data.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError

@@ -346,7 +346,7 @@ class _Comparison:
             if host is None:
                 raise
             return look_up_on_host(sample, host)
-        if self.listing.is_partial and sample.contradicts and host is not None and contradicts_host(sample, host):
+        if Match.UNKNOWN in matches and sample.contradicts and host is not None and contradicts_host(sample, host):
             matches.add(Match.DIFFERENT)
         return matches
 

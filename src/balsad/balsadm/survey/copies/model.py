@@ -5,6 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto
+from typing import Final
+
+REVISIONS_AHEAD: Final = 1_000_000_000
+"""By how much a rebuild or a restore raises the revision."""
 
 
 class CopyKind(StrEnum):

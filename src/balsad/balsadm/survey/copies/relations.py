@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.positions import REVISIONS_AHEAD, DataPosition
+from balsad.balsadm.survey.data.positions import DataPosition
 
 _ESTABLISHED_S: Final = 7 * 86400
 """A cluster that has served for this long is not put behind the data of an earlier installation."""

@@ -39,8 +39,6 @@ from balsad.server.storage import DataDir, StorageError, WalSnapshot, schema
 from balsad.server.storage.bolt import View
 from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
 
-REVISIONS_AHEAD: Final = 1_000_000_000
-"""By how much a rebuild or a restore raises the revision."""
 _KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
 _AUTH_READS: Final = ("_get", "_list", "_status")
 UNKNOWN_WRITE: Final = (0, 0)

@@ -32,6 +32,7 @@ from balsad.balsadm.survey.data.surviving_keys import (
     decode_write,
     keys_in_db,
     read_writes,
+    skips_revision,
 )
 from balsad.client.client import Client
 from balsad.errors import CompactedError
@@ -98,9 +99,15 @@ def _is_open(sample: Sample, matches: Mapping[bytes, Match]) -> bool:
 
 
 def contradicts_host(sample: Sample, host: MemberHost) -> bool:
-    """The host's member may be running. Raises Problem for an unreachable host."""
-    keys = _read_if_readable(host, lambda view: keys_in_db(view, sample.revision))
-    return bool(keys and sample.contradicts and sample.contradicts(keys))
+    """By what a member's db file shows and its API does not. It may be running. Raises Problem if it is unreachable."""
+    return bool(_read_if_readable(host, partial(_contradicts_db, sample)))
+
+
+def _contradicts_db(sample: Sample, view: View) -> bool:
+    if sample.contradicts is None or sample.revision <= 1:
+        return False
+    last_put = max((write.mod_revision for write in sample.writes.values() if write.version), default=1)
+    return skips_revision(view, last_put) or sample.contradicts(keys_in_db(view, sample.revision))
 
 
 def compare_with_host(sample: Sample, host: MemberHost) -> Match:
@@ -131,7 +138,7 @@ def look_up_in_db(sample: Sample, view: View) -> set[Match]:
         return Match.DIFFERENT if compacted < put.mod_revision <= revision else Match.UNKNOWN
 
     matches = {row: compare(row, put) for row, put in sample.writes.items() if not schema.decode_revision(row)[2]}
-    if sample.contradicts and _is_open(sample, matches) and sample.contradicts(keys_in_db(view, sample.revision)):
+    if _is_open(sample, matches) and _contradicts_db(sample, view):
         return {*matches.values(), Match.DIFFERENT}
     return set(matches.values())
 

@@ -50,7 +50,6 @@ class KeyListing:
 
     def __init__(self) -> None:
         self._keys: list[SurvivingKey] | None = None
-        self.is_partial = False
 
     async def read(self, client: Client, timeout_s: float) -> list[SurvivingKey]:
         """Only the first call sends requests. Raises RequestError."""
@@ -61,7 +60,7 @@ class KeyListing:
                 for kv in await scan.next_page():
                     keys.append(SurvivingKey(kv.key, kv.create_revision, kv.mod_revision, kv.version, is_current=True))
                     size_bytes += len(kv.key) + len(kv.value)
-            self._keys, self.is_partial = keys, scan.has_more
+            self._keys = keys
         return self._keys
 
 
@@ -84,12 +83,32 @@ def decode_write(value: bytes) -> KeyValue:
         raise ValueError(str(error)) from error
 
 
-def keys_in_db(view: View, revision: int) -> list[SurvivingKey]:
-    """The newest puts, and the last up to `revision`. A scan only runs forwards, so its start moves back."""
+def _last_writes(view: View, revision: int) -> dict[bytes, KeyValue]:
+    """Some of the last up to `revision`. A scan only runs forwards, so its start moves back."""
     distance = 1
-    while not (earlier := read_writes(view, revision - distance, _ROWS, revision)) and distance < revision:
+    while not (writes := read_writes(view, revision - distance, _ROWS, revision)) and distance < revision:
         distance *= 2
-    writes = earlier | read_writes(view, last_revision(view) - _ROWS + 1, _ROWS)
+    return writes
+
+
+def skips_revision(view: View, revision: int) -> bool:
+    """Whether a restore with --bump-revision has jumped over this revision.
+
+    It leaves an empty row at the sum of its snapshot's revision and the bump. Only a round bump can be recognized:
+    rows at 18 and 1,000,000,021 mean that a snapshot of revision 21 was restored.
+    """
+    following = FileBuckets("", view).scan(schema.KEY, revision.to_bytes(8), None, 1)
+    if not following or following[0][1]:
+        return False
+    before = max((write.mod_revision for write in _last_writes(view, revision).values()), default=1)
+    gap = schema.decode_revision(following[0][0])[0] - before
+    unit: int = 10 ** (len(str(gap)) - 1)
+    return unit > 10 * (revision - before) and before + gap % unit < revision
+
+
+def keys_in_db(view: View, revision: int) -> list[SurvivingKey]:
+    """The newest puts, and the last up to `revision`."""
+    writes = _last_writes(view, revision) | read_writes(view, last_revision(view) - _ROWS + 1, _ROWS)
     puts = (write for write in writes.values() if write.version)
     return [SurvivingKey(put.key, put.create_revision, put.mod_revision, put.version, is_current=False) for put in puts]
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.survey.conditions import Condition
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation, ranked
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
 from balsad.balsadm.survey.evidence import DataState, HostAccess
 from balsad.balsadm.survey.facts import Facts, MemberFacts
 from balsad.balsadm.survey.table import blockers, members
@@ -78,6 +78,9 @@ def _is_preferred(facts: Facts, own: Sequence[MemberFacts], ours: DataCopy, thei
     if any(rival.is_member for rival in facts.rivals):
         return False
     is_recorded = bool(facts.rivals) and any(facts.recorded_id == member.cluster_id != "" for member in own)
+    if theirs.kind is CopyKind.DIRECTORY:  # the revisions that a restore by hand has skipped are no writes
+        bumps = max(0, ours.revision // REVISIONS_AHEAD - theirs.revision // REVISIONS_AHEAD)
+        ours = replace(ours, missing_revisions=bumps * REVISIONS_AHEAD)
     return is_recorded or ranked([ours, theirs])[0] is ours
 
 

@@ -32,7 +32,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.data-elsewhere": "{about} serves revision {revision}, but lacks writes that the copy {other} has (revision {other_revision}).",
     "finding.not-enabled": "{about} does not start when {host} boots. To change that:",
     "finding.members-missing.removed": "{about} is installed on this machine and has data, but the cluster no longer has it as a member.",
-    "finding.cluster-mismatch.ahead": "{about} has revisions that the other members lack, so reads may return different keys depending on the member.",
+    "finding.cluster-mismatch.ahead": "{about} has revisions that another member lacks, so reads may return different keys depending on the member.",
     "finding.cluster-mismatch.rival": "Two clusters use these addresses, and both may accept writes: {about} responds at {endpoint} with a history of its own (cluster {found}).",
     "finding.member-down.lagging.starting": "{about} exchanges messages with the leader but does not serve clients yet, so its position in the log is unknown.",
     "finding.member-down.unstarted.running": "{about} was added to the cluster and its process runs, but it has not joined yet.",

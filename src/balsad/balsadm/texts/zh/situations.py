@@ -32,7 +32,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.data-elsewhere": "{about} 以修订版本 {revision} 提供服务，但缺少副本 {other}（修订版本 {other_revision}）中的写入。",
     "finding.not-enabled": "{host} 开机时不会启动 {about}。如需开机启动：",
     "finding.members-missing.removed": "{about} 已安装在本机且有数据，但已不是集群的成员。",
-    "finding.cluster-mismatch.ahead": "{about} 拥有其他成员没有的修订版本，因此从不同成员读到的键可能不同。",
+    "finding.cluster-mismatch.ahead": "{about} 拥有另一个成员没有的修订版本，因此从不同成员读到的键可能不同。",
     "finding.cluster-mismatch.rival": "有两个集群在使用这些地址，且都可能接受写入：{about} 在 {endpoint} 上响应，并有自己的历史（集群 {found}）。",
     "finding.member-down.lagging.starting": "{about} 正在与 leader 通信，但尚未为客户端提供服务，因此无法得知它的日志位置。",
     "finding.member-down.unstarted.running": "{about} 已被添加到集群且进程在运行，但尚未加入。",
