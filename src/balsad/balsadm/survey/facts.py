@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
@@ -332,9 +333,7 @@ def urls_of(flags: Mapping[str, str], name: str) -> list[str]:
     return [url.strip() for url in flags.get(name, "").split(",") if url.strip()]
 
 
-def address(url: str) -> str:
-    """Host and port, whatever the scheme."""
-    return url.rpartition("://")[2].rstrip("/")
+address = address_of
 
 
 def is_loopback(url: str, *, or_unspecified: bool = False) -> bool:
