@@ -116,6 +116,7 @@ def quiet(stage):
     (listed,) = (member for member in stage.oracle.members([first.address]) if member["name"] == removed.name)
     stage.oracle.call(first.address, "cluster/member/remove", ID=listed["ID"])
     stage.recover(steps=[])
+    assert "recover.unlisted" in stage.messages
     removed.power_off()
     stage.compact()
     stage.recover(steps=[])

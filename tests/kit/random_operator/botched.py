@@ -190,6 +190,7 @@ class BotchedRepair:
             listed = {url for member in self.oracle.members([address]) for url in member.get("clientURLs", ["none"])}
             expected = {host.client_url for host in self.hosts if host.address in serving}
             assert listed == expected, f"exit code 0, but {serving} serve, and {address} lists {sorted(listed)}"
+            self.oracle.call(address, "kv/put", key=encode("app/after"))
         kept, *others = map(self._served, serving)
         assert all(other == kept for other in others), "exit code 0, but the members have different keys"
         for name, keys in copies.items():

@@ -349,7 +349,7 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
     from balsad.balsadm.hosts.inspection import start_of, surveying_once
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.hosts.transport.ssh import ssh_to
-    from balsad.balsadm.survey.host_evidence import HostExaminer, closed_peer_port
+    from balsad.balsadm.survey.host_evidence import HostExaminer, closed_peer_port, with_skipped_entries
 
     session = sources.session
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")
@@ -393,7 +393,7 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
             visits[member.name] = replace(own, evidence=replace(own.evidence, obstacle=obstacle))
 
     on_all(waiting, check_port)
-    return visits
+    return {member.name: with_skipped_entries(session, member, visits[member.name]) for member in selected}
 
 
 def _announce(sources: Sources, depth: Depth, urls: Sequence[str]) -> None:

@@ -82,7 +82,9 @@ class HostEvidence:
     data_of: str = ""
     """The ID of the member whose data it has, if that is another one."""
     stop_command: str = ""
-    """Only with `data_of`."""
+    """Only with `data_of` or `skips_entries`."""
+    skips_entries: bool = False
+    """Whether it serves with a db file that is ahead of its log. It takes new entries for ones that it has applied."""
     has_served: bool = False
     """Whether its data says that it has published its name, which a member does when it first serves."""
     log_end: tuple[int, int] = (0, 0)

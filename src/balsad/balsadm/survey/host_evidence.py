@@ -15,6 +15,8 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import call_endpoint
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -35,6 +37,7 @@ from balsad.balsadm.hosts.transport.machine import FilesInUse, HostSkipped, Host
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.survey import obstacles
 from balsad.balsadm.survey.data.positions import read_positions
+from balsad.balsadm.survey.data.remote_db import applied_index, read_db
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.survey.facts import MemberFacts
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
@@ -60,6 +63,8 @@ class Visit:
     diagnosis: MemberDiagnosis | None = None
     start: str = ""
     """The command that starts the member, or restarts one that hangs; empty if unknown."""
+    db_index: int = 0
+    """Of the last entry that the db file of a serving member has applied; 0 if it was not read."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,10 +130,13 @@ class HostExaminer:
         evidence = replace(evidence, forces_new_cluster=forces_new_cluster(installation))
         evidence = replace(evidence, installed_name="" if installation.server is None else installation.server.name)
         if diagnosis is None:
+            db_index = 0
             if self.reads_data and not host.pod and installation.server is not None:
                 evidence = _with_deleted_files(evidence, installation)
                 evidence = replace(evidence, full_disk=obstacles.full_disk(host, is_serving=True))
-            return Visit(evidence=replace(evidence, is_running=True), installation=installation)
+                with suppress(Problem):
+                    db_index = read_db(host, applied_index) or 0
+            return Visit(evidence=replace(evidence, is_running=True), installation=installation, db_index=db_index)
         if diagnosis.error and not diagnosis.state:
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         is_running = diagnosis.running and not (diagnosis.is_fatal and not member.health.is_running)
@@ -333,6 +341,21 @@ def _is_down(installation: Installation) -> bool:
 
 def _is_unreachable(installation: Installation) -> bool:
     return isinstance(installation.problem, HostUnreachable) and not installation.host.pod
+
+
+def with_skipped_entries(session: ClusterSession, member: MemberFacts, visit: Visit) -> Visit:
+    """etcd starts a new log beside an old db file if its WAL was deleted. It then serves reads, and applies nothing."""
+    if member.health is Health.HEALTHY and visit.db_index > member.applied:
+        with suppress(Problem):  # asked again, because it may have applied entries since its probe
+            status = session.call(
+                call_endpoint(
+                    session.client, member.endpoint, lambda own: own.maintenance.status(timeout=session.timeout_s)
+                )
+            )
+            if visit.db_index > max(status.raftIndex, status.raftAppliedIndex):
+                stop = supervisor_of(visit.installation.host).stop_command()
+                return replace(visit, evidence=replace(visit.evidence, skips_entries=True, stop_command=stop))
+    return visit
 
 
 def closed_peer_port(member: MemberFacts, own: Visit, others: Sequence[Visit]) -> Obstacle | None:

@@ -80,6 +80,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             blockers.scaled_down, (Id.SCALED_DOWN,), "A StatefulSet has fewer replicas than members", "`kubectl scale`"
         ),
         TableRule(
+            blockers.skipping_members,
+            (Id.SKIPS_WRITES,),
+            "A member was started without its WAL, and serves reads but applies no write",
+            "Stop it, and run `recover` again",
+        ),
+        TableRule(
             sources.other_histories,
             (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE),
             "A second cluster uses these addresses, or a server, a file or a backup has writes that the cluster lacks",

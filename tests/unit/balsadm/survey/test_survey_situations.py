@@ -250,6 +250,7 @@ EXAMPLES = [
     (survey("up", "unstarted"), "unstarted-voters", "recover quorum"),
     (with_last(survey("up", "up", "unstarted"), host=HostEvidence()), "unvisited", "recover"),
     (with_last(replace(ONE_DOWN, members=(ORIGINAL, ONE_DOWN.members[2])), host=CLONE), "clone", "stop it && start it"),
+    (with_last(THREE, host=replace(RUNS, skips_entries=True, stop_command="stop it")), "skips-writes", "stop it"),
     (with_last(ONE_DOWN, host=HostEvidence(access=HostAccess.UNCLEAR)), "unclear", "start it"),
     (with_last(ONE_DOWN, host=HostEvidence(access=HostAccess.UNCLEAR), start=""), "unclear-start", "recover member m3"),
     (with_last(ONE_DOWN, host=replace(EXAMINED, is_pod=True, log_command="kubectl logs")), "pod", "kubectl logs"),

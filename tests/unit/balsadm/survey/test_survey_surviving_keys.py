@@ -60,6 +60,10 @@ def test_a_running_member_shows_a_fork_that_both_sides_have_compacted():
     assert compare("abcdefg.", "abzyyyyyyy.")[0] is Match.DIFFERENT
 
 
+def test_a_running_member_shows_a_lost_update_behind_heartbeats():
+    assert compare("abcdefghyza" + "yz" * 10, "abcdefghyzz" + "yz" * 20 + ".")[0] is Match.DIFFERENT
+
+
 @pytest.mark.parametrize("bump", [7, 10**6, 10**9])
 @pytest.mark.parametrize(("restored", "is_lost"), [("ab", True), ("abcd", False), ("abcdCD", False)])
 def test_a_round_bump_shows_the_revision_of_the_restored_snapshot(restored, is_lost, bump, tmp_path):

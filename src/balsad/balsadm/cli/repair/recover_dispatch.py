@@ -29,7 +29,7 @@ from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
-from balsad.balsadm.survey.table.actions import Operate
+from balsad.balsadm.survey.table.actions import Operate, RecoverMember
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
 _NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)
@@ -173,6 +173,10 @@ class _Terminal:
         self.output.report(*report.findings)
         say_redundancy(self.context, report)
         self._show_copies(report, ())
+        for server in report.facts.installed:
+            if all(server.name != member.name for member in report.facts.members):
+                command = self.output.advice(RecoverMember(server.name, server.peer_urls[0]).line)
+                self.output.say("recover.unlisted", name=server.name, command=command)
         if not has_changed and not self.output.code:
             self.output.say("recover.nothing")
         if all(member.revision == 1 for member in report.facts.responding):

@@ -46,6 +46,8 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
 def member_down(facts: Facts) -> Iterator[Finding]:
     """One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert."""
     for member in facts.members:
+        if member.host.skips_entries:
+            yield Finding(id="member-down", about=member.name, remedy="", facts={"state": "skipping", "reason": ""})
         is_catching_up = member.is_learner and member.health is Health.LAGGING
         if member.health in _REPORTED_ELSEWHERE or member.is_zombie or is_catching_up:
             continue

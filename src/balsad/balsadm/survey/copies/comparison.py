@@ -32,7 +32,7 @@ from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.backups import BackupCopy, downloaded, relate_timeline, stored_timelines
 from balsad.balsadm.survey.copies.choices import declined_until
 from balsad.balsadm.survey.copies.leads import follow_leads, initial_members, peer_addresses
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation, ranked
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import (
     CopyEvidence,
@@ -286,7 +286,7 @@ class _Comparison:
         is_forgotten = position.db_revision > 1 and any(
             member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
         )
-        samples = self._look_up(read.copy, read.sample, current)
+        samples = self._look_up(read.copy, self._sample_of(read, current), current)
         if Match.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
             samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
         is_forgotten &= Match.SAME not in samples
@@ -300,6 +300,14 @@ class _Comparison:
             indexes += [] if is_continued else writes_after_fork(log, position)
             evidence = replace(evidence, has_other_entries=lacks_entries(log, position, indexes))
         return relate(read.copy, evidence, current)
+
+    def _sample_of(self, read: ReadCopy, current: CurrentData) -> Sample:
+        """The reverse comparison reads many pages. One snapshot stands for all since the data began."""
+        snapshots = (other for other in self.found if other.copy.kind is CopyKind.SNAPSHOT)
+        later = [other.copy for other in snapshots if 0 < current.began_at < int(other.copy.written_at)]
+        if read.copy in later and read.copy is not ranked(later)[0]:
+            return replace(read.sample, contradicts=None)
+        return read.sample
 
     def _relate_backup(self, backup: BackupCopy, current: CurrentData) -> Relation:
         copy, sources = backup.copy, self.search.sources

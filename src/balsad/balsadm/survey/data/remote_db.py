@@ -12,7 +12,8 @@ from balsad.balsadm.hosts.files import file_size, read_blocks
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
-from balsad.server.storage import StorageError
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.storage import StorageError, schema
 from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 from balsad.server.storage.bolt.page import DEFAULT_PAGE_SIZE
@@ -75,6 +76,10 @@ def plausible_revision(view: View) -> int:
     if revision > _REVISION_MAX:
         raise ValueError(f"invalid revision {revision}")
     return revision
+
+
+def applied_index(view: View) -> int:
+    return schema.read_consistent_index(FileBuckets("", view))[0]
 
 
 def _newest_meta(file: _RemoteFile) -> Meta:

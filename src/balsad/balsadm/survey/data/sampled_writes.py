@@ -69,13 +69,13 @@ class Sample:
 def read_sample(host: MemberHost, path: str = "") -> Sample:
     """Empty if the db file cannot be read. Raises Problem for an unreachable host."""
 
-    def contradicts_on_host(keys: Sequence[SurvivingKey]) -> bool:
-        txid = _read_if_readable(host, lambda view: view.txid if contradicts(view, keys) else None, path)
+    def contradicts_on_host(revision: int, keys: Sequence[SurvivingKey]) -> bool:
+        txid = _read_if_readable(host, lambda view: view.txid if contradicts(view, revision, keys) else None, path)
         # A running member reuses pages, which can hide a row from the reader.
         return txid is not None and txid == _read_if_readable(host, lambda view: view.txid, path)
 
     sample = _read_if_readable(host, sample_of, path)
-    return Sample() if sample is None else replace(sample, contradicts=contradicts_on_host)
+    return Sample() if sample is None else replace(sample, contradicts=partial(contradicts_on_host, sample.revision))
 
 
 def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
@@ -90,7 +90,8 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
 def sample_of(view: View) -> Sample:
     """It can be compared while `view` is open."""
     writes = read_writes(view, 0, _ROWS) | read_writes(view, last_revision(view) - _ROWS + 1, _ROWS)
-    return Sample(writes, store_revision(view), partial(contradicts, view))
+    revision = store_revision(view)
+    return Sample(writes, revision, partial(contradicts, view, revision))
 
 
 def _is_open(sample: Sample, matches: Mapping[bytes, Match]) -> bool:

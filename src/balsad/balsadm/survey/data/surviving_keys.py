@@ -4,7 +4,7 @@ A copy whose own writes can no longer be looked up is compared in the other dire
 if it contradicts a key of the kept data:
 
     the key                                       a copy of its history, if it has reached that revision
-    was last written at revision 40               has that write, also after a compaction
+    was last written at revision 40               has that write, also after a compaction, and no later one
     was created at revision 30                    has that write, unless it has compacted it
     has reached version 70 at revision 100        leaves it enough revisions for that many writes
 
@@ -15,7 +15,7 @@ or overwritten, and the versions fit.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from heapq import nlargest
 from typing import Final, NamedTuple
 
@@ -23,7 +23,7 @@ from google.protobuf.message import DecodeError
 
 from balsad.balsadm.cluster.paging import PrefixScan
 from balsad.client.client import Client
-from balsad.server.offline.db_file import compacted_revision, last_revision, store_revision
+from balsad.server.offline.db_file import compacted_revision, last_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
@@ -113,9 +113,9 @@ def keys_in_db(view: View, revision: int) -> list[SurvivingKey]:
     return [SurvivingKey(put.key, put.create_revision, put.mod_revision, put.version, is_current=False) for put in puts]
 
 
-def contradicts(copy: View, keys: Sequence[SurvivingKey]) -> bool:
-    """Raises ValueError, StorageError."""
-    compacted, revision = compacted_revision(copy), store_revision(copy)
+def contradicts(copy: View, revision: int, keys: Sequence[SurvivingKey]) -> bool:
+    """The copy had reached `revision` before the keys were read. Raises ValueError, StorageError."""
+    compacted = compacted_revision(copy)
     retained = [key for key in keys if key.is_current or key.mod_revision > compacted]
     expected = {(key.mod_revision, key.key, key.version) for key in retained}
     expected |= {(key.create_revision, key.key, 1) for key in keys if key.create_revision > compacted}
@@ -123,13 +123,25 @@ def contradicts(copy: View, keys: Sequence[SurvivingKey]) -> bool:
         found = [(write.key, write.version) for write in read_writes(copy, number, _ROWS, number).values()]
         if len(found) < _ROWS and (name, version) not in found:
             return True
-    newest = _whole_revisions(copy, max(compacted, revision - _ROWS) + 1)
-    return any(_has_too_many_versions(key, newest) for key in keys if key.mod_revision > revision)
+    newest = _whole_revisions(copy, max(compacted, revision - _ROWS) + 1, revision)
+    if any(_has_too_many_versions(key, newest) for key in keys if key.mod_revision > revision):
+        return True
+    unchanged = {key.key: key.mod_revision for key in keys if key.is_current and key.mod_revision < revision}
+    writes = _spread_writes(copy, revision) if unchanged else ()
+    return any(write.mod_revision > unchanged.get(write.key, revision) for write in writes)
 
 
-def _whole_revisions(copy: View, first: int) -> dict[int, dict[bytes, int]]:
+def _spread_writes(copy: View, revision: int) -> Iterator[KeyValue]:
+    """At growing distances from the end, because the newest are often heartbeats of a few keys."""
+    distance, last = _ROWS, revision
+    while last > 1:
+        yield from read_writes(copy, revision - distance + 1, _ROWS, last).values()
+        distance, last = 2 * distance, revision - distance
+
+
+def _whole_revisions(copy: View, first: int, last: int) -> dict[int, dict[bytes, int]]:
     """The version of each key that a revision wrote."""
-    writes = read_writes(copy, first, 2 * _ROWS)
+    writes = read_writes(copy, first, 2 * _ROWS, last)
     versions: dict[int, dict[bytes, int]] = defaultdict(dict)
     for write in writes.values():
         versions[write.mod_revision][write.key] = write.version

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
@@ -100,6 +100,19 @@ def scaled_down(case: Case) -> Iterator[Situation]:
     for finding in case.facts.replica_findings:
         if finding.id == "scaled-down" and not case.answers.gone:
             yield Situation(SituationId.SCALED_DOWN, tuple(str(finding.facts["members"]).split(", ")), finding.remedy)
+
+
+def skipping_members(case: Case) -> Iterator[Situation]:
+    """No operation can take its lock through them. Once stopped, they are members with a damaged log."""
+    if members := [member for member in case.facts.members if member.host.skips_entries]:
+        command = _on_each_host(member.host.stop_command for member in members)
+        yield Situation(SituationId.SKIPS_WRITES, names_of(members), command, RECOVER)
+
+
+def _on_each_host(commands: Iterable[str]) -> str:
+    """One line that begins with the command for this machine."""
+    distinct = dict.fromkeys(filter(None, commands))
+    return "; ".join(sorted(distinct, key=lambda line: line.startswith(("ssh ", "sudo ssh "))))
 
 
 def clones(case: Case) -> Iterator[Situation]:
@@ -217,10 +230,7 @@ def blocked(case: Case) -> Iterator[Situation]:
         assert member.host.obstacle is not None
         kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
     for commands in kinds.values():
-        ordered = sorted(
-            dict.fromkeys(filter(None, commands.values())), key=lambda line: line.startswith(("ssh ", "sudo ssh "))
-        )
-        yield Situation(id=SituationId.BLOCKED, members=tuple(commands), command="; ".join(ordered), otherwise=RECOVER)
+        yield Situation(SituationId.BLOCKED, tuple(commands), _on_each_host(commands.values()), RECOVER)
 
 
 def unexamined_majority(case: Case) -> Iterator[Situation]:

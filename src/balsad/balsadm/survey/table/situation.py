@@ -25,6 +25,7 @@ class SituationId(StrEnum):
     SCALED_DOWN = "scaled-down"
     TWO_HISTORIES = "two-histories"
     WRITES_ELSEWHERE = "writes-elsewhere"
+    SKIPS_WRITES = "skips-writes"
     CLONE = "clone"
     ADDRESS_CHANGED = "address-changed"
     CERTIFICATES = "certificates"

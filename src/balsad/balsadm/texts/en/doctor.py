@@ -80,6 +80,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.stopped.data-lost": "{about} is stopped.",
     "finding.member-down.stopped.running": "{about} has a running process, but its client URL does not accept connections: {reason}.",
     "finding.member-down.down": "{about} does not respond at its client URL: {reason}.",
+    "finding.member-down.skipping": "{about} applies no write, because its db file is ahead of its log.",
     "finding.member-down.down.no-url": "{about} cannot be asked, because its client URL is unknown.",
     "finding.member-down.crash-loop": "{about} is in a crash loop (restarts: {count}).",
     "finding.member-down.hung": "{about} is hung: it accepts connections but does not respond. It may be frozen, blocked on its disk, or still loading or defragmenting its database.",

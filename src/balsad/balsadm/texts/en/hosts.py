@@ -12,6 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.writes-elsewhere": "{name} serves requests, but lacks writes that another copy has.",
     "recover.serves.two-histories": "{name} serves requests, but its data has two histories.",
     "recover.serves": "{name} serves requests, but it needs attention.",
+    "recover.serves.skips-writes": "{name} serves reads, but members skip its writes.",
     "access.refused": "No access to {host} ({reason}). To test it: {command}",
     "access.needs-terminal": "{reason}; in a terminal, `balsadm recover` asks for what is missing",
     "access.no-sudo": "the ssh user cannot read {path}, and sudo did not make it root",

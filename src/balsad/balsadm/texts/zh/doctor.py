@@ -80,6 +80,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.stopped.data-lost": "{about} 已停止。",
     "finding.member-down.stopped.running": "{about} 的进程在运行，但其客户端 URL 不接受连接：{reason}。",
     "finding.member-down.down": "{about} 的客户端 URL 无响应：{reason}。",
+    "finding.member-down.skipping": "{about} 不应用任何写入，因为它的 db 文件超前于日志。",
     "finding.member-down.down.no-url": "无法询问 {about}，因为不知道它的客户端 URL。",
     "finding.member-down.crash-loop": "{about} 正在反复崩溃（已重启 {count} 次）。",
     "finding.member-down.hung": "{about} 已卡死：接受连接但不响应。可能是进程被冻结、磁盘阻塞，或仍在加载数据库、进行碎片整理。",

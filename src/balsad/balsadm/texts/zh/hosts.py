@@ -12,6 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.writes-elsewhere": "{name} 仍在处理请求，但缺少另一份副本中的写入。",
     "recover.serves.two-histories": "{name} 仍在处理请求，但其数据存在两份历史。",
     "recover.serves": "{name} 仍在处理请求，但需要处理。",
+    "recover.serves.skips-writes": "{name} 仍在处理读请求，但有成员跳过写入。",
     "access.refused": "balsadm 缺少对 {host} 的访问权限（{reason}）。测试命令：{command}",
     "access.needs-terminal": "{reason}；在终端中，`balsadm recover` 会询问缺少的信息",
     "access.no-sudo": "ssh 用户无法读取 {path}，也未能通过 sudo 成为 root",
