@@ -364,8 +364,9 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
         if depth.starts_helpers
         else None,
     )
-    # A member that has never started has no name in the member list.
-    recorded = {known.peer_urls: known.name for record in session.recorded for known in record.members}
+    # A member that has never started has no name in the member list, and a clone gives its name to its original.
+    records = [record for record in session.recorded if len(set(record.names)) == len(record.names)]
+    recorded = {known.peer_urls: known.name for record in records for known in record.members}
 
     def visit(member: MemberFacts) -> Visit:
         name = recorded.get(member.peer_urls, member.name) if member.name == member.id else member.name

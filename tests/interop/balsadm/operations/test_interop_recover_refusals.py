@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -64,6 +65,21 @@ def test_latest_is_refused_once_a_recovery_has_saved_newer_writes(cluster: Hosts
 def test_a_responding_member_is_not_treated_as_lost(cluster: Hosts) -> None:
     """It may be the only one with the last writes."""
     assert "m1 is not gone" in refused(cluster, "recover", "reset", "--gone", "m1")
+
+
+@pytest.mark.long
+def test_etcd_that_has_started_without_its_log_is_not_healthy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It serves reads, and skips each new entry. balsad refuses such a start."""
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        for number in range(100):
+            cluster.put("key", str(number))
+        cluster[0].stop()
+        shutil.rmtree(cluster[0].data_dir / "member/wal")
+        cluster[0].start()
+        cluster.leader()
+        result = balsadm("recover", "--yes", "-w", "json")
+
+    assert (result.code, result.json["result"]["situation"]) == (3, "skips-writes")
 
 
 def test_a_member_that_only_needs_starting_is_reported(cluster: Hosts) -> None:

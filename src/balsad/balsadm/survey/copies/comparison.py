@@ -115,7 +115,8 @@ class _CopySearch:
                 copy = replace(read.copy, name=member.name, is_running=member.host.is_running)
                 copy = replace(copy, is_damaged=member.host.data is DataState.DAMAGED)
                 copy = replace(copy, revision=max(copy.revision, member.revision))
-                if member.health is Health.UNSTARTED and (name := member.host.installed_name or host.name) != member.id:
+                name = member.host.installed_name or host.name  # a clone has published it for its original
+                if member.health is Health.UNSTARTED and name not in names_of(self.facts.members):
                     copy = replace(copy, name=name, peer_url=member.peer_urls[0])
                 self.found.append(replace(read, copy=copy))
 

@@ -55,7 +55,9 @@ def other_histories(case: Case) -> Iterator[Situation]:
     if case.answers.source:  # the repair would be refused, or its members would not come back
         yield from blockers.certificates(case)
         yield from members.forced(case)
-    ours, theirs = ranked(_copy_of(facts, member) for member in own)[0], others[0]
+    cloned = {member.host.data_of for member in facts.members}  # what such a member reports may be its clone's
+    sources = [member for member in own if member.id not in cloned] or own
+    ours, theirs = ranked(_copy_of(facts, member) for member in sources)[0], others[0]
     is_ours_first = _is_preferred(facts, own, ours, theirs)
     first, second = (ours, theirs) if is_ours_first else (theirs, ours)
     is_stray = facts.has_quorum and is_ours_first and others == [theirs] and theirs.kind is CopyKind.MEMBER
