@@ -227,6 +227,16 @@ def restored_with_a_bump(stage):
 
 
 @scene()
+def backups_without_the_cluster_file(stage):
+    timer = stage.hosts[0].path("/etc/systemd/system/timers.target.wants/balsad-backup-prod.timer")
+    timer.parent.mkdir()
+    timer.touch()
+    stage.operator.log_in(["m1"])
+    stage.recover(steps=[])
+    assert "copy.skipped" in stage.messages
+
+
+@scene()
 def only_log_deleted(stage):
     (host,) = stage.hosts
     shutil.rmtree(host.path(f"{MEMBER}/wal"))

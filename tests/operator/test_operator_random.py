@@ -54,6 +54,9 @@ BOTCHED_SEEDS = {
     "clone-without-a-quorum": 9,
     "clone-beside-a-stopped-member": 10,
     "newer-data-moved-aside": 14,
+    "clone-with-a-recorded-name": 33,
+    "clone-of-a-stale-member": 52,
+    "restored-at-the-default-peer-url": 69,
 }
 
 

@@ -19,7 +19,7 @@ from balsad.balsadm.output.progress import stage
 
 _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
-_LINE: Final = re.compile(r"^(began|directory|file) (\d+) (\d+) (/.*)$", re.MULTILINE)
+_LINE: Final = re.compile(r"^(began|directory|file|job) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
     r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$"
 )
@@ -46,16 +46,19 @@ class HostListing:
     """Those that contain `snap/db`, other than the member's own. The newest is first, as in `snapshots`."""
     snapshots: tuple[StoredFile, ...] = ()
     """By their names or sizes. They were not opened."""
+    has_backup_job: bool = False
+    """Whether a unit of balsadm's guard or scheduled backup is enabled."""
 
 
 def list_copies(host: MemberHost) -> HostListing:
     script = _SCRIPT.call("list_copies", host.data_dir.rstrip("/"), host.wal_dir)
     lines = dict.fromkeys(_LINE.findall(machine_of(host).run(script, timeout_s=_SEARCH_S)))
-    found: dict[str, list[StoredFile]] = {"began": [], "directory": [], "file": []}
+    found: dict[str, list[StoredFile]] = {"began": [], "directory": [], "file": [], "job": []}
     for kind, time, size, path in sorted(lines, key=lambda line: (int(line[1]), line[3]), reverse=True):
         found[kind].append(StoredFile(path.removesuffix("/snap/db"), float(time), int(size)))
     began_at = max((log.written_at for log in found["began"]), default=0.0)
-    return HostListing(began_at, tuple(found["directory"]), tuple(filter(_may_be_snapshot, found["file"])))
+    snapshots = tuple(filter(_may_be_snapshot, found["file"]))
+    return HostListing(began_at, tuple(found["directory"]), snapshots, has_backup_job=bool(found["job"]))
 
 
 def _may_be_snapshot(file: StoredFile) -> bool:

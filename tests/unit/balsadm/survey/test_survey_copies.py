@@ -7,7 +7,7 @@ import pytest
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import declined_until
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
 from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
 from balsad.balsadm.survey.copies.relations import CopyEvidence, CurrentData, is_declined, relate, unapplied_writes
 from balsad.balsadm.survey.data.histories import Match
@@ -34,6 +34,15 @@ OLD = DataCopy(kind=CopyKind.SNAPSHOT, name="/old.db", revision=50, written_at=1
 )
 def test_a_copy_is_related_by_its_content(copy, samples, current, relation):
     assert relate(copy, CopyEvidence(applied=copy.revision, samples=samples), current) is relation
+
+
+@pytest.mark.parametrize(("began_at", "revision", "first"), [(2400, 500, "m1"), (1000, 50, "m3")])
+def test_the_side_that_has_started_empty_is_advised_last(began_at, revision, first):
+    other = DataCopy(kind=CopyKind.MEMBER, name="m3", revision=revision, written_at=2900)
+    relation = relate(other, CopyEvidence(applied=revision, samples={DIFFERENT}, began_at=began_at), CURRENT)
+    own = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=CURRENT.revision, relation=Relation.CURRENT)
+
+    assert ranked([own, replace(other, relation=relation)])[0].name == first
 
 
 def test_a_raised_revision_explains_an_old_directory_only_after_a_repair_by_balsadm():

@@ -26,7 +26,7 @@ from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.copies.model import DataCopy, Relation
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
 from balsad.balsadm.survey.table.actions import Operate, RecoverMember
@@ -106,6 +106,8 @@ class _Terminal:
         kind = self.context.text(f"copy.{copy.kind}", path=redact(copy.path))
         if copy.is_damaged or copy.is_running:
             kind = self.context.text("copy.damaged" if copy.is_damaged else "copy.running", kind=kind)
+        if copy.relation is Relation.SUCCESSOR:
+            kind = self.context.text("copy.restarted", kind=kind)
         written = format_local_time(copy.written_at) if copy.written_at else "-"
         return copy.name, kind, str(copy.revision or "-"), written
 
@@ -173,7 +175,7 @@ class _Terminal:
         self.output.report(*report.findings)
         say_redundancy(self.context, report)
         self._show_copies(report, ())
-        for server in report.facts.installed:
+        for server in report.facts.installed if report.facts.missing_members is None else ():  # or a finding says it
             if all(server.name != member.name for member in report.facts.members):
                 command = self.output.advice(RecoverMember(server.name, server.peer_urls[0]).line)
                 self.output.say("recover.unlisted", name=server.name, command=command)

@@ -123,9 +123,10 @@ class _CopySearch:
     def read_other_copies(self, scratch: ExitStack) -> None:
         if self.session.connection.statefulset is not None:
             return
-        if not self.facts.has_quorum:
-            running = [member for member in self.case.having(*INTACT) if member.host.position is None]
-            on_all([member for member in running if member.name in self.hosts], self.read_member)
+        names = {rival.name for rival in self.facts.rivals if not rival.is_member}
+        names.update(() if self.facts.has_quorum else names_of(self.case.having(*INTACT)))
+        unread = [member for member in self.facts.members if member.name in names and member.host.position is None]
+        on_all([member for member in unread if member.name in self.hosts], self.read_member)
         hosts = [*self.hosts.values(), *self._read_leads()]
         on_all(hosts, self._list)
         in_use = {(host.ssh, f"{host.data_dir}/member") for host in hosts}
@@ -163,7 +164,9 @@ class _CopySearch:
 
     def _list(self, host: MemberHost) -> None:
         with self.skipping(host.place):
-            self.listings.setdefault(host.name, list_copies(host))
+            if self.listings.setdefault(host.name, list_copies(host)).has_backup_job and not self.has_backups:
+                text = self.sources.output.text
+                self.skip(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
 
     def _read_files(self, files: Mapping[str, tuple[CopyKind, MemberHost, StoredFile]]) -> None:
         for kind, host, file in files.values():
@@ -292,6 +295,7 @@ class _Comparison:
             samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
         is_forgotten &= Match.SAME not in samples
         evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
+        evidence = replace(evidence, began_at=self.search.began_at([read.host.name]))
         relation = relate(read.copy, evidence, current)
         if relation is not Relation.CONTAINED:
             return relation

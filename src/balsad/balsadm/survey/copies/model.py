@@ -32,6 +32,8 @@ class Relation(Enum):
     DIVERGED = auto()
     PREDECESSOR = auto()
     """The cluster has started again from nothing since this copy was written."""
+    SUCCESSOR = auto()
+    """A server that has started again from nothing, beside the cluster."""
     FOREIGN = auto()
     """It was written by another cluster, while this one existed."""
 
@@ -68,7 +70,7 @@ class DataCopy:
     @property
     def is_missed(self) -> bool:
         """Whether it has writes that the cluster lacks for no known reason."""
-        return self.relation in (Relation.AHEAD, Relation.DIVERGED, Relation.PREDECESSOR) and not self.is_declined
+        return self.relation not in (Relation.CURRENT, Relation.CONTAINED, Relation.FOREIGN) and not self.is_declined
 
     @property
     def usable_path(self) -> str:
@@ -88,6 +90,7 @@ def ranked(copies: Iterable[DataCopy]) -> list[DataCopy]:
 
     def order(copy: DataCopy) -> tuple[float, ...]:
         kept = copy.revision - copy.missing_revisions
-        return copy.relation is not Relation.PREDECESSOR, -kept, list(CopyKind).index(copy.kind), copy.is_damaged
+        generation = {Relation.PREDECESSOR: -1, Relation.SUCCESSOR: 1}.get(copy.relation, 0)
+        return generation, -kept, list(CopyKind).index(copy.kind), copy.is_damaged
 
     return sorted(copies, key=order)

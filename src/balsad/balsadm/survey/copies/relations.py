@@ -7,6 +7,8 @@ if one of its sampled writes differs from the current data, and none agrees. The
     is a member's, which has served and is listed as never started          PREDECESSOR
     is apart, and was written before the current data began                 PREDECESSOR; after a week, DIVERGED
     is apart, was written after that, and belongs to no server              FOREIGN
+    is apart, and its server's data began before the current data           PREDECESSOR; after a week, DIVERGED
+    is apart, and its server's data began after that, within a week         SUCCESSOR
     has a sampled write that differs                                        DIVERGED
     has applied a revision that the current data cannot reach               AHEAD
     has an acknowledged write in its log, and the current log lacks it      DIVERGED
@@ -48,6 +50,8 @@ class CopyEvidence:
     samples: Collection[Match] = ()
     has_other_entries: bool = False
     is_forgotten: bool = False
+    began_at: float = 0.0
+    """When the data of its server was created; 0 if that is unknown."""
 
 
 def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Relation:
@@ -59,11 +63,20 @@ def relate(copy: DataCopy, evidence: CopyEvidence, current: CurrentData) -> Rela
             return before_restart(current.now - current.began_at)
         if copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY):
             return Relation.FOREIGN
+        if 0 < evidence.began_at < current.began_at and not is_declined(copy, current):
+            return before_restart(current.now - current.began_at)
+        if evidence.began_at > max(current.began_at, current.now - _ESTABLISHED_S) and not _is_bumped(copy, current):
+            return Relation.SUCCESSOR
     if differs:
         return Relation.DIVERGED
     if evidence.applied > current.revision:
         return Relation.AHEAD
     return Relation.DIVERGED if evidence.has_other_entries else Relation.CONTAINED
+
+
+def _is_bumped(copy: DataCopy, current: CurrentData) -> bool:
+    """Whether it was restored or rebuilt, and so has not started from nothing."""
+    return copy.revision // REVISIONS_AHEAD > current.revision // REVISIONS_AHEAD
 
 
 def before_restart(age_s: float) -> Relation:

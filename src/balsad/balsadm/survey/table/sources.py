@@ -104,7 +104,9 @@ def _keep_history(case: Case, others: Sequence[DataCopy]) -> RecoveryAction:
     if source in names_of(facts.members) and all(copy.name != source for copy in others):
         if not servers:
             return KeepCurrent()
-        if facts.has_quorum and all(rival.name in names_of(facts.members) for rival in facts.rivals):
+        # No member can join one that a restore has listed at a wrong peer URL.
+        is_joinable = facts.has_quorum and all(server.name not in names_of(facts.members) for server in facts.installed)
+        if is_joinable and all(rival.name in names_of(facts.members) for rival in facts.rivals):
             return RecoverMember(servers[0].name, servers[0].peer_url)
     gone = tuple(name for name in names_of(facts.members) if name in case.answers.gone)
     return replace(_rebuild_from(case, source, Reset), gone=gone, members=_reunited(facts, servers))
