@@ -47,7 +47,9 @@ list_copies() {
         above=${1%/*} base=${1##*/}
         for path in "$1"/* "$1"/*/member "$above"/member* "$above/$base"?* "$above"/*/member "$above"?*/"$base"/member \
             /var/lib/etcd*/member /var/lib/etcd*/*/member /var/etcd*/member /data/etcd*/member /*.etcd/member \
-            ~/*/member /home/*/"$base"/member /opt/*/"$base"/member /srv/*/"$base"/member /"$base"/member; do
+            ~/*/member /home/*/"$base"/member /opt/*/"$base"/member /srv/*/"$base"/member /"$base"/member \
+            ~/member* ~/*/*/member /backup*/member* /backup*/*/member /var/backup*/*/member /data/backup*/*/member \
+            /opt/backup*/*/member /srv/backup*/*/member; do
             # shellcheck disable=SC3013 # dash and BusyBox have -ef
             if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$1/member" ]; then
                 stat -L -c 'directory %Y %s %n' "$path/snap/db"

@@ -66,7 +66,7 @@ def other_histories(case: Case) -> Iterator[Situation]:
     yield Situation(
         SituationId.TWO_HISTORIES if servers else SituationId.WRITES_ELSEWHERE,
         servers if theirs.name in servers else (theirs.name, *servers),
-        command=RecoverMember(theirs.name).line if is_stray else recover_with("--from", first.name),
+        command=RecoverMember(theirs.name, theirs.peer_url).line if is_stray else recover_with("--from", first.name),
         otherwise=recover_with("--from", second.name, *(["--dry-run"] if servers or is_ours_first else [])),
         action=_keep_history(case, others) if case.answers.source else None,
         question=Question.HISTORY,
