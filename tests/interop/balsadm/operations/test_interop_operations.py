@@ -519,8 +519,11 @@ def test_a_lost_member_can_be_removed_during_an_interrupted_operation(cluster):
     run("restart --dry-run")
 
 
-@pytest.mark.parametrize("command", ["recover resume", "recover abandon"])
-def test_an_unfinished_journal_of_the_previous_release(single, command):
+@pytest.mark.parametrize(
+    ("command", "done"),
+    [("recover resume", ()), ("recover resume", ("roll-backup", "roll-restart::m1")), ("recover abandon", ())],
+)
+def test_an_unfinished_journal_of_the_previous_release(single, command, done):
     """The recorded plan of that release, pointed at this member, with that release's lock."""
     host, plan = single[0], json.loads(RESTART_JOURNAL.read_text().splitlines()[0])
     change = plan["facts"]["changes"][0] | {"files": [], "version": ""}
@@ -535,13 +538,14 @@ def test_an_unfinished_journal_of_the_previous_release(single, command):
     plan["facts"]["changes"] = [change]
     journal = single.state / "repairs/20261218-151200-prod/journal.jsonl"
     journal.parent.mkdir(parents=True)
-    journal.write_text(json.dumps(plan) + "\n")
+    records = [plan, *(plan | {"step": step, "facts": {}} for step in done)]
+    journal.write_text("".join(json.dumps(record) + "\n" for record in records))
     (host.data_dir / "repair.lock").symlink_to(f"alice@{socket.gethostname()} 2026-12-18 15:12:00 UTC")
     pid = host.pid_path.read_text()
 
     run(command)
 
-    assert (host.pid_path.read_text() != pid) == (command == "recover resume")
+    assert (host.pid_path.read_text() != pid) == (command == "recover resume" and not done)
     assert locks(single) == []
     run("restart --dry-run")
 

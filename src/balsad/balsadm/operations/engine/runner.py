@@ -215,6 +215,7 @@ class Runner:
                     baseline = of_plain(Baseline, journal.facts[_BASELINE])
                 else:
                     baseline = take_baseline(operation.cluster, self.session.connection, self.output, intent)
+                    baseline = replace(baseline, processes=None)  # finished steps have already restarted members
                 lock.acquire(cluster_lock, baseline.hosts, claim)
                 for step_id in outdated:
                     journal.write(step_id, StepState.BEGUN)
