@@ -177,7 +177,14 @@ def rolled_back_and_compacted(stage):
     assert stage.run(f"recover member {holder.name} --dry-run")["result"]["lost_writes"]["state"] == "some"
 
 
-@scene(actions.UnsetForce, actions.Reset, size=3)
+@scene(actions.UnsetForce)
+def still_forced(stage):
+    (host,) = stage.hosts
+    host.write(host.settings_path, f"{host.read(host.settings_path)}\nETCD_FORCE_NEW_CLUSTER=true\n")
+    stage.recover("--dry-run", steps=["restart m1"])
+
+
+@scene(actions.Reset, size=3)
 def forced_on_a_stale_member(stage):
     stale, *others = stage.hosts
     stale.stop()
@@ -188,7 +195,8 @@ def forced_on_a_stale_member(stage):
     stale.start()
     stage.write("new", 1)
     assert stage.stops_at("two-histories", 3) == "recover --from m2"
-    stage.recover("--from m2", steps=["restart m1", "recover reset"])
+    stage.recover("--from m2", steps=["recover reset"])
+    assert "FORCE" not in stale.read(stale.settings_path)
     assert all(stage.has("late", host.address) for host in stage.hosts)
 
 

@@ -57,6 +57,11 @@ BOTCHED_SEEDS = {
     "clone-with-a-recorded-name": 33,
     "clone-of-a-stale-member": 52,
     "restored-at-the-default-peer-url": 69,
+    "write-discarded-by-force": 50,
+    "forced-without-a-quorum": 92,
+    "discarded-write-in-another-log": 99,
+    "outvoted-member-holds-the-quorum": 104,
+    "leader-remembers-the-clone": 119,
 }
 
 

@@ -13,6 +13,9 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+from balsad.server.env.real import real_env
+from balsad.server.storage import StorageError, WalSnapshot
+from balsad.server.storage.wal import read_log
 from tests.kit.random_operator import advice
 from tests.kit.random_operator.ledger import NO_LOSS
 from tests.kit.random_operator.manual_fixes import FIXES
@@ -141,6 +144,15 @@ class BotchedRepair:
         files = [file for file in (path, path / "snap/db", *path.glob("wal/*.wal")) if file.is_file()]
         return self._acknowledged & {int(number) for file in files for number in _KEY.findall(file.read_bytes())}
 
+    def _superseded(self, path):
+        """The writes that a data directory has only in WAL records which later ones have replaced."""
+        try:
+            entries = read_log(real_env().disk, str(path / "wal"), WalSnapshot()).entries
+        except StorageError:
+            return set()
+        logged = {int(number) for entry in entries for number in _KEY.findall(entry.data)}
+        return self._stored(path) - self._stored(path / "snap/db") - logged
+
     def _copies(self):
         copies = {"the backup": self._backed_up, **{str(path): self._stored(path) for path in self.kept_paths}}
         for host in self.hosts:
@@ -159,6 +171,9 @@ class BotchedRepair:
     def _recover(self):
         """The operator takes the first advice that applies, until `recover` exits with 0."""
         copies, done, todo, has_chosen, result = self._copies(), [], [RECOVER], False, None
+        paths = {host.name: host.path(f"{host.data_dir}/member") for host in self.hosts}
+        paths |= {str(path): path for path in self.kept_paths if path.is_dir()}
+        superseded = {name: self._superseded(path) for name, path in paths.items()}
         print(f"== running: {sorted(self.oracle.processes())}")
         for name, keys in copies.items():
             print(f"   {name}: {len(keys)} writes, the last is {max(keys, default='-')}")
@@ -170,6 +185,8 @@ class BotchedRepair:
                 continue
             arguments = shlex.split(line)[1:]
             result = self._balsadm([*arguments, "--yes"] if advice.asks_for_confirmation(arguments) else arguments)
+            announced = sum(message.fields["count"] for message in result.messages if message.id == "copy.discarded")
+            copies |= {name: copies[name] - keys for name, keys in superseded.items() if len(keys) <= announced}
             states_loss = bool(set(claims_in(result.messages, 0)) - {NO_LOSS})
             has_chosen |= "--from" in line or (line != RECOVER and states_loss)
             if result.code:

@@ -21,6 +21,7 @@ from balsad.balsadm.hosts.transport.script import load_script
 
 _Address = tuple[str, int]
 _SCRIPT: Final = load_script(__name__, "rejoining.sh")
+UNFORCED: Final[Changes] = {"force-new-cluster": None}
 _DEFAULTS: Final = {"listen-client-urls": "http://localhost:2379", "listen-peer-urls": "http://localhost:2380"}
 
 

@@ -202,6 +202,8 @@ class Facts:
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
     rivals: tuple[Rival, ...] = ()
     copies: tuple[DataCopy, ...] = ()
+    discarded_writes: Mapping[str, int] = field(default_factory=dict)
+    """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False
     installed: tuple[KnownMember, ...] = ()
     """The servers that are set up for this cluster at peer URLs that its member list lacks."""

@@ -15,8 +15,9 @@ from typing import Final
 from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.facts import Facts
 from balsad.balsadm.survey.table import blockers, members, sources
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.survey.table.case import Case
-from balsad.balsadm.survey.table.situation import Situation
+from balsad.balsadm.survey.table.situation import Question, Situation
 from balsad.balsadm.survey.table.situation import SituationId as Id
 
 
@@ -244,4 +245,7 @@ def situation_of(facts: Facts, member: str = "") -> Situation:
         return first
     # A situation without members, such as a full database, is that of a finding about the whole cluster.
     own = (item for item in (first, *others) if member in item.members or not (member or item.members))
-    return next(own, first)
+    situation = next(own, first)
+    # No member gets the cluster's data before the operator has chosen to keep it.
+    is_premature = first.question is Question.HISTORY and isinstance(situation.action or situation.offer, RecoverMember)
+    return first if is_premature else situation

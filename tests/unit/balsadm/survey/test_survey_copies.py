@@ -1,5 +1,6 @@
 """How a copy relates to the current data, which files are read, and the record of the operator's choice."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
@@ -9,9 +10,20 @@ from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import declined_until
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
 from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
-from balsad.balsadm.survey.copies.relations import CopyEvidence, CurrentData, is_declined, relate, unapplied_writes
+from balsad.balsadm.survey.copies.relations import (
+    CopyEvidence,
+    CurrentData,
+    count_discarded,
+    is_declined,
+    relate,
+    unapplied_writes,
+)
 from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.data.positions import DataPosition, read_log_end
+from balsad.server.env.real import real_env
+from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
+from balsad.server.raft.messages import Entry, EntryType, HardState
+from balsad.server.storage.wal import INLINE, Wal, WalOptions
 
 SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 CURRENT = CurrentData(revision=100, now=3000, began_at=2000)
@@ -59,6 +71,19 @@ def test_an_entry_above_the_commit_index_counts_only_if_a_quorum_has_it():
 
     assert unapplied_writes(log, [log]) == [5]
     assert unapplied_writes(log, [log, replace(log, member_id=2, checksums={5: 1, 6: 2})]) == [5, 6]
+
+
+@pytest.mark.parametrize(("replacement", "lost"), [(EntryType.CONF_CHANGE, [1, 2]), (EntryType.NORMAL, [])])
+def test_writes_that_a_forced_start_cuts_off_count_unlike_those_of_a_deposed_leader(replacement, lost, tmp_path):
+    disk, path, put = real_env().disk, str(tmp_path / "wal"), InternalRaftRequest(put={"key": b"k"}).SerializeToString()
+    with closing(Wal.create(disk, path, b"", WalOptions(sync=INLINE, segment_bytes=65536))) as wal:
+        wal.save(HardState(2, 0, 0), [Entry(EntryType.NORMAL, 2, index, put) for index in (1, 2)])
+        before = read_log_end(disk, "m2", path)
+        wal.save(HardState(3, 0, 1), [Entry(replacement, 3, 1, b"")])
+    after = read_log_end(disk, "m1", path)
+
+    assert unapplied_writes(before, [before, after]) == lost
+    assert (count_discarded(after, [after]), count_discarded(after, [before, after])) == (len(lost), 0)
 
 
 def test_the_last_snapshot_before_a_loss_is_read_however_many_follow_it():

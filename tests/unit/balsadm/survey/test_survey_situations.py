@@ -331,7 +331,7 @@ ANSWERED = [
         Answers(source="m2"),
         "recover reset --from m2 --members m1=https://10.0.0.1:2380,m2=https://10.0.0.2:2380",
     ),
-    (survey("forced", copies=(FORMER,)), Answers(source="m2"), "restart m1 --unset force-new-cluster"),
+    (survey("forced", copies=(FORMER,)), Answers(source="m1"), "restart m1 --unset force-new-cluster"),
     (survey("up", "up", "blank"), Answers(gone=frozenset({"m3"})), "member remove m3 --gone"),
     (survey("up", "up"), Answers(gone=frozenset({"m3"}), addresses={"m3": "new"}), "member add m3 --host new"),
     (survey("up", "up", "moved"), Answers(addresses={"m3": "10.1.0.9"}), "member move m3 --to 10.1.0.9"),

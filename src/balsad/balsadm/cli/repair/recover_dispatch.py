@@ -98,6 +98,8 @@ class _Terminal:
         if copies:
             self.output.result["copies"] = [copy.fields for copy in copies]
             self.output.table(("copy", "kind", "revision", "written"), list(map(self._row, copies)), header=True)
+        for name, count in report.facts.discarded_writes.items():
+            self.output.note("copy.discarded", name=name, count=count)
         for unread in report.facts.unread:
             if unread.source == "copies":
                 self.output.note("copy.skipped", name=unread.about, reason=unread.reason)

@@ -53,6 +53,8 @@ class Intent:
     restarted: tuple[MemberChange, ...] = ()
     installed: tuple[MemberHost, ...] = ()
     """Those of `hosts` that get a new unit and new settings."""
+    unforced: tuple[str, ...] = ()
+    """The names of those of `joined` from whose settings it removes force-new-cluster."""
     data_version: str = ""
     """The oldest release that can open the data that `joined` get; empty for any."""
     former_version: str = ""

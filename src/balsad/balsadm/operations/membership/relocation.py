@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
@@ -26,6 +27,7 @@ from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.rejoining import UNFORCED, forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
@@ -61,6 +63,8 @@ class Relocation:
     """The members with the client URLs that they had, so that the cluster file's endpoints can follow."""
     unedited: tuple[str, ...] = ()
     """The members whose settings balsadm does not write. They are checked once they run."""
+    unforced: tuple[MemberChange, ...] = ()
+    """The edits that only remove force-new-cluster."""
 
     def steps_before_stop(self, journal: Journal) -> list[Step]:
         installs = [installation_step(installation, journal) for installation in self.installations]
@@ -69,11 +73,14 @@ class Relocation:
     def steps_after_stop(self, stamp: str) -> list[Step]:
         """kubelet would restart a running pod as soon as its manifest changes."""
 
-        def edit_all() -> None:
-            on_all(self.changes, lambda change: supervisor_of(change.host).change_files(change.files, stamp))
+        def edit(changes: Sequence[MemberChange]) -> None:
+            on_all(changes, lambda change: supervisor_of(change.host).change_files(change.files, stamp))
 
-        names = ", ".join(change.host.name for change in self.changes)
-        return [Step("relocate-settings", edit_all, {"members": names})] if self.changes else []
+        return [
+            Step(step_id, partial(edit, changes), {"members": ", ".join(change.host.name for change in changes)})
+            for step_id, changes in (("relocate-settings", self.changes), ("unset-force", self.unforced))
+            if changes
+        ]
 
     def misconfigured(self, hosts: Sequence[MemberHost]) -> list[Finding]:
         """The running members that do not listen at their peer URL.
@@ -152,6 +159,19 @@ def plan_relocation(
         former=_former_members(session, installed, cluster),
         unedited=tuple(name for name in urls if all(name != change.host.name for change in changes)),
     )
+
+
+def without_force(output: Output, relocation: Relocation, hosts: Sequence[MemberHost]) -> Relocation:
+    """A leftover force-new-cluster would split the new cluster, and `restart` cannot remove it without a quorum."""
+    edited = {change.host.name for change in relocation.changes} | {new.host.name for new in relocation.installations}
+    editable = [host for host in hosts if host.name not in edited and supervisor_of(host).starts_stored_settings]
+    changes = [
+        MemberChange(host=host, files=member.require_stored().edit(UNFORCED))
+        for host, member in zip(editable, on_all(editable, reinspect), strict=True)
+        if forces_new_cluster(member) and member.next_start is not None and member.next_start.settings is not None
+    ]
+    print_diffs(output, changes)
+    return replace(relocation, unforced=tuple(changes))
 
 
 def _as_configured(member: Installation) -> MemberHost:

@@ -188,6 +188,7 @@ class NewCluster(Operation[ClusterPlan]):
             hosts=self.plan.hosts,
             joined=joined,
             installed=tuple(installation.host for installation in self.plan.relocation.installations),
+            unforced=tuple(change.host.name for change in self.plan.relocation.unforced),
             data_version=self.plan.data_version,
             former_version=self.plan.former_version,
             is_new_cluster=True,

@@ -39,7 +39,7 @@ from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
-from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation
+from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
 from balsad.balsadm.operations.recover.distribution_procedure import refuse_distribution
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data, with_applied_log
 from balsad.balsadm.operations.recover.new_data import series_on_host
@@ -270,7 +270,7 @@ class RebuildPlanner:
         return ClusterPlan(
             hosts=tuple(hosts),
             members=tuple(wanted),
-            relocation=relocation,
+            relocation=without_force(self.output, relocation, [host for host in hosts if host.name in wanted]),
             stamp=stamp,
             token=f"recovered-{stamp}",
             cluster_id=self.session.recorded_id,

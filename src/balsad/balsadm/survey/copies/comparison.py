@@ -37,6 +37,7 @@ from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import (
     CopyEvidence,
     CurrentData,
+    count_discarded,
     is_declined,
     lacks_entries,
     may_be_rolled_back,
@@ -243,6 +244,7 @@ class _Comparison:
 
     def run(self, *, reads_backups: bool) -> list[DataCopy]:
         """Raises Problem if the cluster stops serving meanwhile: its health would be without evidence."""
+        self._record_discarded()
         timelines = []
         if reads_backups:
             with suppress(Problem):  # the checks of the backups report it
@@ -257,6 +259,14 @@ class _Comparison:
             self.search.skip(copy.name, self.search.sources.output.text("copy.foreign"))
         related = (copy for copy in copies if copy.relation is not Relation.FOREIGN)
         return [own, *(replace(copy, is_declined=is_declined(copy, current)) for copy in related)]
+
+    def _record_discarded(self) -> None:
+        """The log of a serving member is transferred for that only if servers have left its cluster."""
+        logs = [read.position for read in self.found]
+        if self.facts.installed and self._current_log is not None:
+            logs.append(self._current_log)
+        counts = {log.name: count for log in logs if (count := count_discarded(log, logs))}
+        self.search.facts = replace(self.search.facts, discarded_writes=counts)
 
     def _current_copy(self) -> DataCopy | None:
         if (member := self.serving) is None:
@@ -300,8 +310,9 @@ class _Comparison:
         if relation is not Relation.CONTAINED:
             return relation
         is_continued = self._is_continued(read.copy, read.sample, current)
-        indexes = unapplied_writes(position, [other.position for other in self.found])
-        if (indexes or (position.writes and not is_continued)) and (log := self._current_log) is not None:
+        has_open_writes = any(index > position.db_index or not is_continued for index in position.writes)
+        if has_open_writes and (log := self._current_log) is not None:
+            indexes = unapplied_writes(position, [log, *(other.position for other in self.found)])
             indexes += [] if is_continued else writes_after_fork(log, position)
             evidence = replace(evidence, has_other_entries=lacks_entries(log, position, indexes))
         return relate(read.copy, evidence, current)

@@ -105,11 +105,18 @@ def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> li
     """The indexes of the acknowledged writes that only its log has. The commit index on a disk lags behind."""
 
     def is_on_quorum(index: int) -> bool:
+        if any(log.discarded.get(index) == position.checksums[index] for log in logs):
+            return True  # no election has shown that it was not
         holders = {log.member_id for log in logs if log.checksums.get(index) == position.checksums[index]}
         return bool(position.voters) and len(holders) >= quorum_of(len(position.voters))
 
     unapplied = (index for index in position.writes if index > position.db_index)
     return [index for index in unapplied if index <= position.commit or is_on_quorum(index)]
+
+
+def count_discarded(position: DataPosition, logs: Sequence[DataPosition]) -> int:
+    """The writes that --force-new-cluster has cut from a log, and that no other log has."""
+    return sum(all(log.checksums.get(index) != crc for log in logs) for index, crc in position.discarded.items())
 
 
 def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:

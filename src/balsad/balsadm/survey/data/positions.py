@@ -67,6 +67,8 @@ class DataPosition:
     """The indexes of the entries that may change keys, leases, users or roles."""
     checksums: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
     """Of each request, by index. Requests have unique IDs, so another installation does not repeat them."""
+    discarded: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
+    """The same of the writes that --force-new-cluster has cut from the log, which a quorum may have acknowledged."""
     written: float = 0.0
     reason: str = ""
     """Why its log cannot be read; empty if it can. See `has_log`."""
@@ -320,10 +322,18 @@ def _read_db_state(view: View) -> _DbState:
 
 def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
     requests: dict[int, tuple[_Write, int]] = {}  # by index, with the checksum
+    discarded: dict[int, int] = {}
+    end = 0
 
     def abridge(entry: Entry) -> Entry:
         """A log may have gigabytes of values."""
-        requests.pop(entry.index, None)  # a later leader has replaced it
+        nonlocal end
+        for index in range(entry.index, end + 1):
+            write, checksum = requests.pop(index, (_Write(), 0))
+            # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
+            if write.operation and entry.type != EntryType.NORMAL:
+                discarded[index] = checksum
+        end = entry.index
         if entry.index <= start.index or entry.type != EntryType.NORMAL or not entry.data:
             return entry
         requests[entry.index] = (_write_in(entry), zlib.crc32(entry.data))
@@ -361,6 +371,7 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
         changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
         writes=tuple(writes),
         checksums={index: checksum for index, (_, checksum) in kept.items()},
+        discarded=discarded,
         revision=revision if db.revision else 0,
         state=StateMark() if skipped else state,
         members=members,

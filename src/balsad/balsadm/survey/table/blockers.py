@@ -122,7 +122,10 @@ def clones(case: Case) -> Iterator[Situation]:
         original = by_id.get(member.host.data_of, member)
         restart = original.start if original.name == original.id else ""
         if original is not member and member.host.stop_command and (restart or member.host.is_running):
-            command = " && ".join(filter(None, (member.host.stop_command, restart)))
+            first = member.host.stop_command
+            if not (member.host.is_running or original.host.is_running) and (leader := case.facts.leader) is not None:
+                first = leader.start  # it remembers the clone's longer log, and the original exits on that
+            command = " && ".join(filter(None, (first, restart)))
             yield Situation(SituationId.CLONE, (member.name,), command, RECOVER, facts={"original": original.id})
 
 

@@ -49,12 +49,15 @@ def other_histories(case: Case) -> Iterator[Situation]:
     """Only the operator knows which history the applications need."""
     facts, others = case.facts, ranked(_competing(case))
     candidates = [member for member in case.having(*INTACT) if member.responds or not facts.has_quorum]
+    if 0 < sum(rival.is_member for rival in facts.rivals) < case.quorum:  # too few to replace those that they outvote
+        candidates += [member for member in facts.members if member.name in facts.divergent]
     own = [member for member in candidates if all(copy.name != member.name for copy in others)]
     if not others or not own:
         return
-    if case.answers.source:  # the repair would be refused, or its members would not come back
+    action = _keep_history(case, others) if case.answers.source else None
+    if action is not None:  # it would be refused, or its members would not come back
         yield from blockers.certificates(case)
-        yield from members.forced(case)
+        yield from () if isinstance(action, Rebuild) else members.forced(case)
     cloned = {member.host.data_of for member in facts.members}  # what such a member reports may be its clone's
     sources = [member for member in own if member.id not in cloned] or own
     ours, theirs = ranked(_copy_of(facts, member) for member in sources)[0], others[0]
@@ -68,7 +71,7 @@ def other_histories(case: Case) -> Iterator[Situation]:
         servers if theirs.name in servers else (theirs.name, *servers),
         command=RecoverMember(theirs.name, theirs.peer_url).line if is_stray else recover_with("--from", first.name),
         otherwise=recover_with("--from", second.name, *(["--dry-run"] if servers or is_ours_first else [])),
-        action=_keep_history(case, others) if case.answers.source else None,
+        action=action,
         question=Question.HISTORY,
         copies=(first, second, *others[1:]),
         facts={**sides, "first": first.name, "second": second.name},
@@ -106,6 +109,7 @@ def _keep_history(case: Case, others: Sequence[DataCopy]) -> RecoveryAction:
             return KeepCurrent()
         # No member can join one that a restore has listed at a wrong peer URL.
         is_joinable = facts.has_quorum and all(server.name not in names_of(facts.members) for server in facts.installed)
+        is_joinable &= source not in facts.divergent
         if is_joinable and all(rival.name in names_of(facts.members) for rival in facts.rivals):
             return RecoverMember(servers[0].name, servers[0].peer_url)
     gone = tuple(name for name in names_of(facts.members) if name in case.answers.gone)

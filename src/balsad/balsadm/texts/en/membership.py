@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.move-restart": "Restart {member} with the new settings and check that {url} is reachable; undo the change on failure",
     "step.move-update": "Change the peer URL of {member} in the member list to {url}",
     "step.relocate-settings": "Write the new addresses into the settings of {members}",
+    "step.unset-force": "remove force-new-cluster from the settings of {members}",
     "step.create-ca": "Create a CA and a client certificate in {path}",
     "step.create-record": "Add the cluster {name} to {path}",
     "step.create-install": "Install {member} on {host}: the user etcd, {files}",

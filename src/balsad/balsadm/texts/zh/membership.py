@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.move-restart": "以新配置重启 {member} 并检查 {url} 是否可达；失败则撤销更改",
     "step.move-update": "将成员列表中 {member} 的 peer URL 改为 {url}",
     "step.relocate-settings": "将新地址写入 {members} 的配置",
+    "step.unset-force": "从 {members} 的配置中删除 force-new-cluster",
     "step.create-ca": "在 {path} 中创建 CA 和客户端证书",
     "step.create-record": "将集群 {name} 添加到 {path}",
     "step.create-install": "在 {host} 上安装 {member}：用户 etcd、{files}",

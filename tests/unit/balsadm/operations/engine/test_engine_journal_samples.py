@@ -19,6 +19,7 @@ from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
+from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.survey.data.kept_data import SnapshotMark
@@ -104,6 +105,14 @@ def test_a_source_mark_keeps_the_verdicts_on_earlier_members() -> None:
     stored = '{"revision": 9, "earlier": [["m1 a1 (2, 7) 4", "same"]]}'
 
     assert of_plain(SnapshotMark, json.loads(stored)).earlier == (("m1 a1 (2, 7) 4", "same"),)
+
+
+def test_a_rebuild_keeps_the_edits_that_remove_force_new_cluster() -> None:
+    stored = '{"unforced": [{"host": {"name": "m1", "peer_urls": ["http://m1:2380"]}, "files": []}]}'
+
+    (step,) = of_plain(Relocation, json.loads(stored)).steps_after_stop("stamp")
+
+    assert (step.id, step.places) == ("unset-force", {"members": "m1"})
 
 
 def test_a_renewal_within_an_interrupted_operation_names_that(tmp_path: Path) -> None:
