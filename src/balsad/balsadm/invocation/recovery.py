@@ -299,4 +299,6 @@ def _is_final(report: Report, situation: Situation) -> bool:
 
 
 def _may_pass(report: Report, situation: Situation) -> bool:
+    if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
+        return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
     return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

@@ -87,16 +87,16 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Stop it, and run `recover` again",
         ),
         TableRule(
-            sources.other_histories,
-            (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE),
-            "A second cluster uses these addresses, or a server, a file or a backup has writes that the cluster lacks",
-            "`--from COPY`",
-        ),
-        TableRule(
             blockers.clones,
             (Id.CLONE,),
             "A member has run on a copy of another member's data",
             "Stop it, restart the other, and run `recover` again",
+        ),
+        TableRule(
+            sources.other_histories,
+            (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE),
+            "A second cluster uses these addresses, or a server, a file or a backup has writes that the cluster lacks",
+            "`--from COPY`",
         ),
         TableRule(
             blockers.changed_addresses,
@@ -239,9 +239,9 @@ def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
 
 
 def situation_of(facts: Facts, member: str = "") -> Situation:
-    """The way out for one member, or for the cluster. Without a quorum, or during an operation, they are the same."""
+    """The way out for one member, or for the cluster. An operation, a clone or a lost quorum affects all."""
     first, *others = situations(facts)
-    if facts.repair is not None or not facts.has_quorum:
+    if facts.repair is not None or not facts.has_quorum or first.id is Id.CLONE:
         return first
     # A situation without members, such as a full database, is that of a finding about the whole cluster.
     own = (item for item in (first, *others) if member in item.members or not (member or item.members))
