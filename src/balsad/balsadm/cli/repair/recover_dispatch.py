@@ -159,6 +159,7 @@ class _Terminal:
             for diagnosis in report.facts.diagnoses
             if diagnosis.member in situation.members or (has_failed and not situation.members)
             if has_failed or (diagnosis.log_line and not situation.question)
+            if situation.id is not SituationId.CLONE  # its log shows only symptoms, and their advice leads away
         ]
         say_diagnoses(self.output, diagnoses, has_way_out=not has_failed or bool(situation.otherwise))
         if has_failed:
