@@ -10,17 +10,19 @@ import os
 import re
 import secrets
 import shutil
+import signal
+import socket
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from tests import judges
-from tests.kit.pods.cluster import BALSADM
+from tests.kit.pods.cluster import BALSADM, processes_matching
 from tests.kit.pods.kubernetes import HERE, kubectl
 from tests.kit.waiting import wait_until
 
@@ -29,7 +31,7 @@ MANIFEST, PKI = ROOT / "manifests/etcd.yaml", ROOT / "pki/etcd"
 _SYSTEMCTL = f"""#!/bin/bash
 [[ $* == *"start kubelet" ]] || exit 1
 for descriptor in $(seq 3 20); do eval "exec $descriptor>&-"; done
-pkill -9 -x kubelet; sleep 1
+kill -9 $(pidof kubelet) 2> /dev/null; sleep 1
 setsid kubelet --config {HERE}/node/kubelet.yaml --kubeconfig {ROOT}/kubelet.conf \\
     --node-ip "$(hostname -I | cut -d ' ' -f 1)" &>> /var/log/kubelet.log < /dev/null &
 """
@@ -47,8 +49,11 @@ def etcdctl(arguments):
 
 @contextmanager
 def reboot():
-    """The node has its own PID namespace."""
-    shell("pkill -9 -x kubelet; pkill -9 '^kube-'; pkill -9 -f '^etcd .*--name=node'")
+    """The node has its own PID namespace, so these are only its own processes."""
+    for program in ("kubelet", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "--name=node"):
+        for pid in processes_matching(program):
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
     wait_until(lambda: not shell(f"flock -n {DATA}/snap/db true").returncode, "etcd has exited")
     yield
     shell("systemctl start kubelet")
@@ -88,6 +93,7 @@ def damaged_db():
 
 
 def torn_wal():
+    assert shell(etcdctl("put /torn write")).returncode == 0
     with reboot(), max(DATA.glob("wal/*.wal")).open("r+b") as file:
         file.seek(len(file.read().rstrip(b"\0")) - 20)
         file.write(b"torn" * 20)
@@ -169,6 +175,7 @@ def check_deployment(namespace):
 
 
 def main():
+    assert socket.gethostname() == "node", "this scenario destroys a control plane: run it only on the test node"
     directory = Path(sys.argv[2])
     (directory / "balsadm").symlink_to(BALSADM)
     (directory / "systemctl").write_text(_SYSTEMCTL)
@@ -181,6 +188,7 @@ def main():
         kubectl("create", "namespace", namespace := f"before-{secrets.token_hex(3)}")
         kubectl("-n", namespace, "create", "configmap", "last-write")
         globals()[name]()
+        kubectl("-n", namespace, "get", "configmap", "last-write")
         check_deployment(namespace)
     print("passed")
 

@@ -12,6 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.kit.pods.cluster import BALSADM, HELPER_IMAGE, pod_cluster
+from tests.kit.pods.kubernetes import kubectl
+from tests.kit.processes.failures import json_output
 from tests.kit.random_operator.oracle import RequestFailed, encode
 from tests.kit.waiting import wait_until
 
@@ -43,6 +45,18 @@ def lose_volumes(cluster, *names):
     )
 
 
+def listing(cluster):
+    """On a machine without a member. The operator may list only the namespace of the context."""
+    kubectl("config", "set-context", "test", f"--namespace={cluster.namespace}", f"--kubeconfig={cluster.kubeconfig}")
+    hide = 'for path in /etc /var/lib /lib/systemd; do mount -t tmpfs tmpfs $path; done; exec "$@"'
+    for name in ("recover", "doctor", "status"):
+        command = ["unshare", "-mpf", "--mount-proc", "sh", "-c", hide, "sh", BALSADM, name, "-w", "json"]
+        output = json_output(subprocess.run(command, env=cluster.environment, capture_output=True, text=True), 1)
+        remedies = {finding["id"]: finding["remedy"] for finding in output["findings"]}
+        assert remedies.get("statefulset-found") == f"balsadm {name} --kubernetes {cluster.namespace}/etcd", output
+        assert "statefulsets-unlisted" in remedies
+
+
 def one_volume(cluster):
     lose_volumes(cluster, "etcd-1")
     recover(cluster)
@@ -55,11 +69,13 @@ def two_volumes(cluster):
 
 def removed_by_hook(cluster):
     """With only one other member, the start script does not add a member again."""
+    cluster.pods["etcd-0"].signal(signal.SIGSTOP)  # or it would restart and join while the other two serve
     for name in ("etcd-0", "etcd-1"):
         wait_until(
             lambda name=name: not subprocess.call(["kubectl", "-n", cluster.namespace, "exec", name, "--", "prestop"]),
             interval_s=2,
         )
+    cluster.pods["etcd-0"].signal(signal.SIGKILL)
     recover(cluster)
 
 

@@ -2,6 +2,8 @@
 
 import json
 import sys
+import time
+from datetime import UTC, datetime
 from pathlib import Path
 
 from tests.kit.hosts.systemd_hosts import KUBELET_STAND_IN, systemd_hosts
@@ -10,6 +12,7 @@ from tests.kit.installations.cluster import InstalledCluster
 from tests.kit.installations.containers import MANIFEST
 from tests.kit.installations.machine import Machine
 from tests.kit.waiting import wait_until
+from tests.operator.scenario_protect import BALSADM, on_host
 
 
 def findings(cluster, *arguments, code):
@@ -60,6 +63,26 @@ def restore_in_crash_loop(cluster, host):
 
     assert cluster.etcdctl(host, "get", "key", "--print-value-only") == "saved\n"
     assert set(host.run(pods).split()) - before
+
+
+def protect_and_restore_to_a_second(cluster, host):
+    """As root on the control-plane host, without a cluster file or connection flags."""
+    kubectl = cluster.installation.kubectl
+    host.wait(f"{kubectl} get namespace default")
+    assert on_host(host, "protect prod --target /srv/backups --yes")["result"]["targets"][0]["restored"]
+    host.run(f"{kubectl} create configmap wanted")
+    second = int(time.time()) + 3  # Times are accurate to a second.
+    wait_until(lambda: time.time() > second + 3, "the chosen second has passed")
+    host.run(f"{kubectl} delete configmap wanted && {kubectl} create configmap too-late")
+    stored = f"{BALSADM} k8s get -n default --at backup:latest configmap"
+    host.wait(f"{stored} too-late")
+
+    on_host(host, f"restore --at {datetime.fromtimestamp(second, UTC).isoformat()} --yes")
+
+    on_host(host, "recover")
+    assert host.run(f"{kubectl} get configmaps -o name").split() == ["configmap/wanted"]
+    host.run(f"{kubectl} create configmap afterwards")
+    host.wait(f"{stored} afterwards")
 
 
 def restart_without_api_server(cluster, host):

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.kit.hosts.tls_cluster import play
+from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.pods.kubernetes import run_on_node
 
 SCENARIOS = "tests.operator.scenario_protect"
@@ -34,6 +35,11 @@ def test_a_mistake_leaves_the_earlier_setup(tmp_path):
 @pytest.mark.soak
 def test_encryption_also_stops_the_unencrypted_archiver_of_another_host(tmp_path):
     play(SCENARIOS, "second_host", tmp_path)
+
+
+@pytest.mark.soak
+def test_a_kubeadm_host_is_protected_and_restored_to_a_chosen_second(tmp_path):
+    run_in_sandbox("tests.operator.scenario_single_member", "kubeadm", "protect_and_restore_to_a_second", tmp_path)
 
 
 @pytest.mark.soak

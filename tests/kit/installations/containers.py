@@ -206,8 +206,11 @@ class Kubeadm(InContainer):
         """The kubelet starts the member again, so a member with damaged data ends up in a crash loop."""
         host.run("pkill -KILL -x etcd", check=False)
 
+    @property
+    def kubectl(self):
+        return f"{self._tool('kubectl')} --kubeconfig /etc/kubernetes/super-admin.conf --cache-dir /tmp/kubectl"
+
     def running_dependents(self, host):
-        kubectl = f"{self._tool('kubectl')} --kubeconfig /etc/kubernetes/super-admin.conf --cache-dir /tmp/kubectl"
         if host.name != "m1":
             return []
-        return host.run(f"{kubectl} --request-timeout 5s get -o name namespace default", check=False).split()
+        return host.run(f"{self.kubectl} --request-timeout 5s get -o name namespace default", check=False).split()
