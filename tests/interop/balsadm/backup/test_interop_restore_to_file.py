@@ -61,6 +61,8 @@ def test_a_failure_changes_no_file(tmp_path, monkeypatch):
         source.write_bytes(content[:-32] + bytes(32))
         assert (restore(path), path.exists()) == (3, False)
         source.write_bytes(content)
+        monkeypatch.chdir(tmp_path)
+        assert {restore(name) for name in ("", "-", "new/", "new/.")} == {2}
         assert (restore(source), restore(path / "file"), restore(path)) == (2, 2, 0)
     assert source.read_bytes() == content
 

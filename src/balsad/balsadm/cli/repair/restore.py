@@ -118,7 +118,10 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
 
 
 def _new_file(context: Context) -> str:
-    path = os.path.abspath(context.flags.text("to-file"))
+    typed = context.flags.text("to-file")
+    if typed == "-" or os.path.basename(typed) in ("", os.curdir, os.pardir):
+        raise Problem("to-file-name", code=USAGE)
+    path = os.path.abspath(typed)
     if os.path.lexists(path):
         raise Problem("to-file-exists", code=USAGE, path=path)
     if not os.path.isdir(os.path.dirname(path)):

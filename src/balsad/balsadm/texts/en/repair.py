@@ -28,6 +28,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.printed-next": "Copy each host's two files to it. As root, run `sh NAME.sh stop` on every host; when all have stopped, run `sh NAME.sh start` on every host. Old data is moved aside, not deleted.",
     "problem.restore-how": "Use only one of --to-dir DIR, --to-file FILE, --prefix PREFIX and --print DIR.",
     "problem.to-file-directory": "The directory {path} does not exist. Create it, or choose another place for the file.",
+    "problem.to-file-name": "--to-file needs the name of a new file, such as snapshot.db. It cannot write to a directory or to standard output.",
     "problem.to-file-exists": "{path} already exists, and is not overwritten. Choose another file name.",
     "problem.restore-failed": "Cannot restore to {path}: {reason}.",
     "problem.name-not-in-members": "There is no member {name}. Members: {known}",

@@ -28,6 +28,7 @@ TEXTS: Final[dict[str, str]] = {
     "restore.printed-next": "把各主机的两个文件复制到对应主机。以 root 身份在每台主机上运行 `sh NAME.sh stop`；全部停止后，再在每台主机上运行 `sh NAME.sh start`。旧数据只会移走，不会删除。",
     "problem.restore-how": "--to-dir DIR、--to-file FILE、--prefix PREFIX 和 --print DIR 只能使用一个。",
     "problem.to-file-directory": "目录 {path} 不存在。请先创建它，或把文件写到别处。",
+    "problem.to-file-name": "--to-file 需要一个新文件的名称，例如 snapshot.db。不能写入目录或标准输出。",
     "problem.to-file-exists": "{path} 已存在，不会被覆盖。请换一个文件名。",
     "problem.restore-failed": "无法恢复到 {path}：{reason}。",
     "problem.name-not-in-members": "不存在成员 {name}。现有成员：{known}",
