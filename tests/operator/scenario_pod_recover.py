@@ -17,8 +17,15 @@ from tests.kit.processes.failures import json_output
 from tests.kit.random_operator.oracle import RequestFailed, encode
 from tests.kit.waiting import wait_until
 
+_WORKSTATION = """
+ip netns add workstation
+ip link add workstation up master cni0 type veth peer name eth0 netns workstation
+ip -n workstation address add 10.88.0.251/24 dev eth0
+for link in lo eth0; do ip -n workstation link set $link up; done
+"""
 
-def recover(cluster):
+
+def recover(cluster, at_prompt=lambda: None):
     """In a terminal. The operator agrees to each plan, and names the survivor if asked. Returns the output."""
     name, (near, far), text = f"{cluster.namespace}/etcd", pty.openpty(), ""
     command = [BALSADM, "recover", f"--kubernetes={name}", f"--helper-image={HELPER_IMAGE}"]
@@ -29,6 +36,7 @@ def recover(cluster):
                 print(chunk, end="")
                 text += chunk
                 if text.endswith("> "):
+                    at_prompt()
                     os.write(near, b"yes\n" if "yes" in text.splitlines()[-2] else b"etcd-2\n")
         os.close(near)
     assert process.returncode == 0, f"exit code {process.returncode}"
@@ -48,9 +56,11 @@ def lose_volumes(cluster, *names):
 def listing(cluster):
     """On a machine without a member. The operator may list only the namespace of the context."""
     kubectl("config", "set-context", "test", f"--namespace={cluster.namespace}", f"--kubeconfig={cluster.kubeconfig}")
+    subprocess.run(["sh", "-ec", _WORKSTATION], check=True)
     hide = 'for path in /etc /var/lib /lib/systemd; do mount -t tmpfs tmpfs $path; done; exec "$@"'
+    enter = ["nsenter", "--net=/run/netns/workstation", "unshare", "-mpf", "--mount-proc", "sh", "-c", hide, "sh"]
     for name in ("recover", "doctor", "status"):
-        command = ["unshare", "-mpf", "--mount-proc", "sh", "-c", hide, "sh", BALSADM, name, "-w", "json"]
+        command = [*enter, BALSADM, name, "-w", "json"]
         output = json_output(subprocess.run(command, env=cluster.environment, capture_output=True, text=True), 1)
         remedies = {finding["id"]: finding["remedy"] for finding in output["findings"]}
         assert remedies.get("statefulset-found") == f"balsadm {name} --kubernetes {cluster.namespace}/etcd", output
@@ -67,16 +77,33 @@ def two_volumes(cluster):
     recover(cluster)
 
 
+def run_hook(cluster, name):
+    command = ["kubectl", "-n", cluster.namespace, "exec", name, "--", "prestop"]
+    wait_until(lambda: not subprocess.call(command), interval_s=2)
+
+
 def removed_by_hook(cluster):
     """With only one other member, the start script does not add a member again."""
     cluster.pods["etcd-0"].signal(signal.SIGSTOP)  # or it would restart and join while the other two serve
     for name in ("etcd-0", "etcd-1"):
-        wait_until(
-            lambda name=name: not subprocess.call(["kubectl", "-n", cluster.namespace, "exec", name, "--", "prestop"]),
-            interval_s=2,
-        )
+        run_hook(cluster, name)
     cluster.pods["etcd-0"].signal(signal.SIGKILL)
     recover(cluster)
+
+
+def rejoins_at_the_prompt(cluster):
+    """The plan to add the member is outdated before it begins."""
+    pod, ids = cluster.pods["etcd-0"], set()
+    pod.signal(signal.SIGSTOP)
+    run_hook(cluster, pod.name)
+
+    def rejoin():
+        pod.signal(signal.SIGKILL)
+        wait_until(lambda: pod.name in cluster.oracle.names() and not cluster.oracle.defect(), interval_s=2)
+        ids.update(member["ID"] for member in cluster.oracle.members())
+
+    recover(cluster, rejoin)
+    assert {member["ID"] for member in cluster.oracle.members()} == ids
 
 
 def damaged_db(cluster):

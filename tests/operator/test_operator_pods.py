@@ -64,7 +64,11 @@ def test_the_random_operator(first, tmp_path):
 
 @pytest.mark.soak
 @pytest.mark.parametrize(
-    "checks", ["one_volume+two_volumes+damaged_db+listing", "removed_by_hook+wrong_member_id+quota+scaled_to_one"]
+    "checks",
+    [
+        "one_volume+two_volumes+damaged_db+listing+rejoins_at_the_prompt",
+        "removed_by_hook+wrong_member_id+quota+scaled_to_one",
+    ],
 )
 def test_one_recover_repairs_a_statefulset_without_a_cluster_file(checks, tmp_path):
     run_on_node(tmp_path, "tests.operator.scenario_pod_recover", checks)

@@ -7,6 +7,7 @@ from contextlib import suppress
 from pkgutil import resolve_name
 from typing import Final
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context, Done
@@ -37,10 +38,19 @@ class DelegatedContext(Context):
         is_from_survivors = self.name == "recover quorum" and "--gone" in arguments
         self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
 
-    def run(self) -> None:
-        """A failure is reported, and becomes `output.code`."""
+    def run(self, *, may_be_outdated: bool = False) -> bool:
+        """A failure is reported, and becomes `output.code`.
+
+        With `may_be_outdated`, it returns False instead if the cluster has changed between the plan and its first step.
+        """
         try:
             with ATTENDANCE.printing_to(self.output), self.reporting(), suppress(Done):
-                resolve_name(self.command.run)(self)
+                try:
+                    resolve_name(self.command.run)(self)
+                except Problem as problem:
+                    if may_be_outdated and problem.id == "plan-changed":
+                        return False
+                    raise
         finally:
             self.session.close()
+        return True

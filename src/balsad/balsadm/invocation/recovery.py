@@ -72,6 +72,8 @@ class Recovery:
         self.dialog = dialog
         self.steps: list[dict[str, object]] = []
         self.attempted: set[RecoveryAction] = set()
+        self.outdated: set[RecoveryAction] = set()
+        """Actions that were planned, but never began. Each may be planned once more."""
         self.has_used_source = False
 
     def run(self) -> None:
@@ -102,7 +104,8 @@ class Recovery:
             self._act(report, situation, action)
             if self.output.code or self.context.flags.on("dry-run"):
                 return
-            self._forget_answers(situation)
+            if action in self.attempted:
+                self._forget_answers(situation)
             report, situation = self._settled()
         self.output.result["situation"] = situation.id.value
         if situation.id is SituationId.HEALTHY and self.session.connection.statefulset is None:
@@ -210,9 +213,13 @@ class Recovery:
         self._follow_hosts(report)
         step = DelegatedContext(self.context, make_root(), action.arguments, _OWN_FLAGS)
         self.dialog.announce(situation, action)
-        step.run()
-        if situation.id is SituationId.REMOVED and any(item["id"] == "plan-changed" for item in step.output.findings):
-            return  # A pod may join by itself once enough members serve. The next survey shows it.
+        # Kubernetes keeps restarting a failing pod, which may also join by itself once enough members serve.
+        is_in_pods = self.session.connection.statefulset is not None
+        if not step.run(may_be_outdated=is_in_pods and action not in self.outdated):
+            self.output.say("recover.plan-outdated")
+            self.outdated.add(action)
+            self.attempted.discard(action)
+            return
         self.output.adopt(step.output)
         self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})
         self._reconnect(report)

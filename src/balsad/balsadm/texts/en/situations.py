@@ -175,6 +175,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.never-written": "This cluster has never stored a key. If it should have data, its members have started on empty directories: check their data-dir setting and their disks, or run `balsadm restore`.",
     "recover.nothing": "Nothing to repair; nothing was changed.",
     "recover.unlisted": "{name} is set up for this cluster, but is not a member. If it was not removed on purpose: {command}",
+    "recover.plan-outdated": "The pods changed after the plan was shown, so it was not run. Checking the cluster again.",
     "recover.fetches": "Fetching {path} from {host}.",
     "step.start-stopped": "start {member} on {host}",
     "step.restart-hung": "restart {member} on {host}, which hangs",

@@ -175,6 +175,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.never-written": "此集群从未存储过任何键。如果它应当有数据，说明成员是在空目录上启动的：请检查它们的 data-dir 配置和磁盘，或运行 `balsadm restore`。",
     "recover.nothing": "无需修复；未做任何更改。",
     "recover.unlisted": "{name} 已为此集群配置，但不是其成员。如果并非有意移除：{command}",
+    "recover.plan-outdated": "显示计划之后 Pod 发生了变化，因此该计划没有执行。正在重新检查集群。",
     "recover.fetches": "正在从 {host} 获取 {path}。",
     "step.start-stopped": "在 {host} 上启动 {member}",
     "step.restart-hung": "重启 {host} 上卡死的 {member}",
