@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -42,6 +43,23 @@ def test_etcd_serves_the_keys_at_a_higher_revision(line, tmp_path, monkeypatch):
         cluster.loop.run(client.close())
     assert response.kvs[0].value == b"saved"
     assert response.header.revision > 10**9
+
+
+@pytest.mark.long
+def test_recover_counts_only_the_writes_of_an_exported_file(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        path, target = Path(cluster.hosts[0].data_dir, "snapshot.db"), tmp_path / "target"
+        target.mkdir()
+        cluster.put("key", "saved")
+        assert balsadm("backup", "run", "--target", target).code == 0
+        assert balsadm("restore", "latest", "--target", target, "--to-file", path).code == 0
+        cluster.put("key", "later")
+
+        result = balsadm("recover", "-w", "json")
+
+    assert result.code == 0, result.out
+    revisions = {copy["kind"]: copy["revision"] for copy in result.json["result"]["copies"]}
+    assert revisions["snapshot"] == revisions["member"] - 1
 
 
 def test_a_failure_changes_no_file(tmp_path, monkeypatch):

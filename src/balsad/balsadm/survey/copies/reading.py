@@ -61,8 +61,11 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         raise Problem("system", path=db_path, reason=position.db_reason)
     if kind is CopyKind.DIRECTORY:
         position = read_stored(host, db_path, f"{file.path}/wal")
+    sample = read_sample(host, db_path)
+    if 0 < sample.revision < position.db_revision and not position.writes:  # a raised revision stands for no write
+        position = replace(position, db_revision=sample.revision, revision=sample.revision)
     copy = replace(_describe(kind, host, file.path, position), written_at=file.written_at)
-    return ReadCopy(copy, host, position, read_sample(host, db_path))
+    return ReadCopy(copy, host, position, sample)
 
 
 def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: ExitStack) -> ReadCopy | None:

@@ -15,6 +15,7 @@ of the kept data are also looked up in the sampled file: see surviving_keys.py.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -53,7 +54,7 @@ class Sample:
     writes: Mapping[bytes, KeyValue] = field(default_factory=dict)
     """By their key in the bucket `key`. A deletion has version 0."""
     revision: int = 0
-    """Of the file."""
+    """Of the file. A raise that no member has served does not count."""
     contradicts: Callable[[Sequence[SurvivingKey]], bool] | None = None
     """Looks keys up in the file."""
 
@@ -89,9 +90,17 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
 
 def sample_of(view: View) -> Sample:
     """It can be compared while `view` is open."""
-    writes = read_writes(view, 0, _ROWS) | read_writes(view, last_revision(view) - _ROWS + 1, _ROWS)
-    revision = store_revision(view)
+    last, revision = last_revision(view), store_revision(view)
+    if _is_only_raised(view, revision):
+        last = revision = max(1, bisect_left(range(last), True, key=lambda at: not read_writes(view, at, _ROWS)) - 1)
+    writes = read_writes(view, 0, _ROWS) | read_writes(view, last - _ROWS + 1, _ROWS)
     return Sample(writes, revision, partial(contradicts, view, revision))
+
+
+def _is_only_raised(view: View, revision: int) -> bool:
+    """Whether `restore --to-file` or --bump-revision has raised the file to `revision`, and no member has run on it."""
+    buckets, row = FileBuckets("", view), schema.encode_revision(revision, 0)
+    return buckets.get(schema.KEY, row) == b"" and buckets.get(schema.META, schema.FINISHED_COMPACT) != row
 
 
 def _is_open(sample: Sample, matches: Mapping[bytes, Match]) -> bool:
