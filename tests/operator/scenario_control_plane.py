@@ -154,6 +154,19 @@ def running_api_server():
     follow_advice()
 
 
+def deleted_namespace():
+    """The controllers create a service account and a ConfigMap in each namespace that lacks them."""
+    kubectl("create", "namespace", "shop")
+    check_deployment("shop")
+    kinds = "serviceaccounts,configmaps,deployments,replicasets"
+    uids = ("-n", "shop", "get", kinds, "-o=jsonpath={.items[*].metadata.uid}")
+    before = kubectl(*uids)
+    kubectl("delete", "namespace", "shop")
+    done = shell("balsadm k8s undo namespace shop --yes")
+    assert done.returncode == 0 and kubectl(*uids) == before, done
+    wait_until(lambda: not shell("kubectl -n shop exec deployment/new -- true").returncode, interval_s=3)
+
+
 def unparsable_manifest():
     text = MANIFEST.read_text()
     with reboot():

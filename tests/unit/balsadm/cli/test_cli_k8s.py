@@ -214,6 +214,8 @@ def test_a_namespace_is_deleted_with_its_contents_and_restored_byte_for_byte(mem
 
     assert k8s(member, "undo", done["copy"], "--yes").code == 0
     assert content(member) == before
+    (namespace,) = member.call(lambda client: client.kv.get("/registry/namespaces/harbour")).kvs
+    assert namespace.mod_revision == revision(member), "controllers would fill it before its contents are back"
 
 
 def test_undo_skips_recreated_objects(member: Member) -> None:

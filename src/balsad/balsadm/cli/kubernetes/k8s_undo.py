@@ -79,11 +79,13 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
     prefix, without_lease = common_directory(keys), context.flags.on("without-lease")
     restorable, skipped = [], []
     missing_count = leased_count = terminating_count = 0
+    is_missing = False
     with needs(prefix):
         for plan, steps in plan_pages(context.session, old, sorted(keys), without_lease=without_lease):
             written = {step.key for step in steps}
             restorable += sorted(written)
             skipped += [step.key for step in plan.changed if step.key not in written]
+            is_missing |= any(shown(step.key) == about for step in plan.missing)
             missing_count += len(plan.missing)
             leased_count += len(plan.leased)
             terminating_count += sum(is_being_deleted(restored_object(step).value) for step in steps)
@@ -98,11 +100,13 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
         context.output.find("goes-again", severity="info", count=terminating_count)
     context.confirm([context.text("restore.step-put", count=len(restorable))])
     left = set(restorable)
+    itself, inside = split_contents(restorable, about)
+    # Until a namespace exists, no controller can create an object in it before the old one is back. A namespace
+    # that is terminating would have its contents deleted again.
+    is_namespace = about.startswith(f"{root_of(context)}/{ParentKind.NAMESPACE}/")
+    groups = (inside, itself) if is_namespace and is_missing else (itself, inside)
     with needs(prefix, writes=True):
-        # A namespace comes before what is in it.
-        for _, steps in plan_pages(
-            context.session, old, *split_contents(restorable, about), without_lease=without_lease
-        ):
+        for _, steps in plan_pages(context.session, old, *groups, without_lease=without_lease):
             conflicts = context.session.call(write_singly(context.session.client, steps))
             left -= {step.key for step in steps}.difference(conflicts)
     report_conflicts(context, "there-again", sorted(left))
