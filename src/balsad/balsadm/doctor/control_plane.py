@@ -1,6 +1,6 @@
 """Whether Kubernetes works on this machine once its etcd does. It changes nothing, and prints kubeadm's commands.
 
-the API server uses another etcd       nothing
+the API server uses another etcd       nothing, unless this cluster is kubeadm's own and the API server is not ready
 a manifest was moved away              mentioned
 a manifest is invalid                  named, with its line
 a lost address; expired certificates   the commands that remain, also after a partial repair by hand
@@ -78,7 +78,7 @@ def check_control_plane(output: Output, client_urls: Sequence[str], root: Path =
     except OSError:
         return [*_check_manifest(manifests[0])] if own and os.path.exists(root / "pki/apiserver.crt") else []
     if not _uses_cluster(text, client_urls, own):
-        return []
+        return [*_wrong_etcd_servers(manifests[0], text, own)]
     findings = [finding for manifest in manifests for finding in _check_manifest(manifest)]
     if _has_error(findings):
         return findings
@@ -103,10 +103,31 @@ def _check_manifest(path: Path) -> Iterator[Finding]:
         yield Finding(id="control-plane-manifest", severity="error", remedy=details["command"], facts=details)
 
 
+def _flag_urls(flag: str, manifest: str) -> list[str]:
+    return [url for urls in re.findall(rf"--{flag}=([^\s\"']+)", manifest) for url in urls.split(",")]
+
+
+def _wrong_etcd_servers(path: Path, manifest: str, own: Sequence[str]) -> Iterator[Finding]:
+    """If the cluster is kubeadm's own, an API server that does not name it must be ready with another etcd."""
+    try:
+        advertised = _flag_urls("advertise-client-urls", path.with_name("etcd.yaml").read_text(errors="replace"))
+    except OSError:
+        return
+    if set(own).isdisjoint(advertised):
+        return
+    if invalid := [*_check_manifest(path)]:
+        yield from invalid
+    elif _why_not_ready(_parse(path.parents[1], manifest)):
+        remedy = command_line("grep", "-n", "etcd", str(path))
+        yield Finding(
+            id="apiserver-other-etcd", severity="error", remedy=remedy, facts={"path": str(path), "url": own[0]}
+        )
+
+
 def _uses_cluster(manifest: str, client_urls: Sequence[str], own: Sequence[str]) -> bool:
     """Also for a manifest that cannot be parsed, or that names etcd by the address which this machine has lost."""
     advertised = re.findall(r"--advertise-address=([^\s\"']+)", manifest)
-    for url in ",".join(re.findall(r"--etcd-servers=([^\s\"']+)", manifest)).split(","):
+    for url in _flag_urls("etcd-servers", manifest):
         with suppress(ValueError):
             host, has_own_port = hostname_of(url), urlsplit(url).port in {urlsplit(other).port for other in own}
             if url in client_urls or (has_own_port and (host in advertised or _is_here(host))):

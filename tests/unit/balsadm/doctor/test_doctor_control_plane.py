@@ -48,6 +48,14 @@ def test_the_api_server_of_another_etcd_is_ignored(manifest):
     assert check(manifest, "https://127.0.0.1:12379") == []
 
 
+@pytest.mark.parametrize(("right", "wrong"), [(":2379", ":2397"), ("etcd-servers", "etcd-server")])
+def test_an_api_server_that_misses_the_etcd_of_kubeadm_is_an_error(manifest, right, wrong):
+    manifest.with_stem("etcd").write_text(f"- --advertise-client-urls={ETCD}")
+    manifest.write_text(manifest.read_text().replace(right, wrong))
+
+    assert [(finding.id, finding.severity) for finding in check(manifest)] == [("apiserver-other-etcd", "error")]
+
+
 def test_a_manifest_that_was_moved_away_is_only_mentioned(manifest):
     manifest.unlink()
 

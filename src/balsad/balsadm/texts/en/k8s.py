@@ -77,5 +77,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.kubernetes-address": "etcd works, but Kubernetes still uses the address {old}, which this machine has lost. After the command below, copy {path} to ~/.kube/config. If the ConfigMaps kube-proxy, kubeadm-config and cluster-info, or kubelet.conf on other nodes, name {old}, change it to {new} there too. Run as root:",
     "finding.apiserver-certificate": "etcd works, but the Kubernetes API server has no certificate for its address {address}. Run as root:",
     "finding.apiserver-unreachable": "The Kubernetes API server on this machine is ready, but kubectl or the kubelet connects to {host}, port {port}, which does not respond. Repair that load balancer or DNS name, or correct the address and restart the kubelet. To see where it is set:",
+    "finding.apiserver-other-etcd": "etcd works at {url}, but the Kubernetes API server is not ready, and its setting etcd-servers in {path} does not name this etcd. Correct it, or repair the etcd that it names. To see the lines:",
     "finding.apiserver-not-ready": "etcd works, but the Kubernetes API server on this machine is not ready ({reason}). The kubelet delays a container that has crashed by up to five minutes. To restart the control plane now, run as root:",
 }

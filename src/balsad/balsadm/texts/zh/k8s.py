@@ -77,5 +77,6 @@ TEXTS: Final[dict[str, str]] = {
     "finding.kubernetes-address": "etcd 正常，但 Kubernetes 仍在使用本机已失去的地址 {old}。运行下面的命令后，请把 {path} 复制到 ~/.kube/config。如果 ConfigMap kube-proxy、kubeadm-config、cluster-info 或其他节点的 kubelet.conf 中有 {old}，也要改为 {new}。请以 root 身份运行：",
     "finding.apiserver-certificate": "etcd 正常，但 Kubernetes API server 没有适用于其地址 {address} 的证书。请以 root 身份运行：",
     "finding.apiserver-unreachable": "本机的 Kubernetes API server 已就绪，但 kubectl 或 kubelet 连接的 {host}（端口 {port}）没有响应。请修复该负载均衡器或 DNS 名称，或者改正地址并重启 kubelet。查看设置该地址的位置：",
+    "finding.apiserver-other-etcd": "etcd 在 {url} 正常工作，但 Kubernetes API server 尚未就绪，而且 {path} 中的 etcd-servers 没有指向这个 etcd。请改正它，或修复它所指向的 etcd。查看相关各行：",
     "finding.apiserver-not-ready": "etcd 正常，但本机的 Kubernetes API server 尚未就绪（{reason}）。kubelet 会把崩溃过的容器推迟最多五分钟再启动。要立即重启控制平面，请以 root 身份运行：",
 }

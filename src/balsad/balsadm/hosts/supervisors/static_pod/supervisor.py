@@ -70,9 +70,11 @@ class StaticPodSupervisor(ShellSupervisor):
 
     def state(self) -> MemberState:
         state = super().state()
-        if exists(self._machine, self.host.manifest):
-            return state
-        return replace(state, description=f"{state.description} ({self.host.manifest} is missing)")
+        if not exists(self._machine, self.host.manifest):
+            return replace(state, description=f"{state.description} ({self.host.manifest} is missing)")
+        if not state.running and not self._machine.run(_KUBELET.call("kubelet_process")):
+            return replace(state, description=f"{state.description} (no kubelet process was found)")
+        return state
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         path = self._log_path()

@@ -2,6 +2,7 @@
 # Asks the kubelet and its container runtime. Sets $manifests to the directory of the static pods.
 
 kubelet=$(grep -l -x kubelet /proc/[0-9]*/comm 2> /dev/null | head -n 1)
+kubelet_process() { echo "${kubelet%/*}"; }
 kubelet_flag() { tr '\0' '\n' < "${kubelet%/*}/cmdline" | sed -n -e "s/^--$1=//p" -e "/^--$1\$/{n;p;}" | tail -n 1; }
 kubelet_setting() {
     if [ -z "$kubelet" ]; then return; fi
