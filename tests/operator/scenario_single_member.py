@@ -68,7 +68,7 @@ def restore_in_crash_loop(cluster, host):
 def protect_and_restore_to_a_second(cluster, host):
     """As root on the control-plane host, without a cluster file or connection flags."""
     kubectl = cluster.installation.kubectl
-    host.wait(f"{kubectl} get namespace default")
+    cluster.installation.start_api_server(host)
     assert on_host(host, "protect prod --target /srv/backups --yes")["result"]["targets"][0]["restored"]
     host.run(f"{kubectl} create configmap wanted")
     second = int(time.time()) + 3  # Times are accurate to a second.

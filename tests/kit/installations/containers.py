@@ -49,7 +49,9 @@ def etcd_image(series):
 
 def load_image(host, loader, name, program, arguments=()):
     """Make an image of one program and its libraries, and pass it to the command `loader` on the host."""
-    libraries = re.findall(r"(/\S+) \(0x", subprocess.run(["ldd", program], capture_output=True, text=True).stdout)
+    # ldd omits the dynamic loader of a program without libraries, such as kube-apiserver.
+    listed = subprocess.run(["ldd", program, "/bin/sh"], capture_output=True, text=True).stdout
+    libraries = sorted(set(re.findall(r"(/\S+) \(0x", listed)))
     installed = f"/usr/local/bin/{Path(program).name}"
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w", dereference=True) as archive:
@@ -139,7 +141,7 @@ class Compose(InContainer):
 
 
 class Kubeadm(InContainer):
-    """kubeadm writes the manifests and certificates. The first host also has an API server, and so a mirror pod."""
+    """kubeadm writes the manifests and certificates. The first host's API server is down until `start_api_server`."""
 
     title = "kubeadm"
     programs = ("containerd", "ctr", "runc", "busybox")
@@ -171,7 +173,6 @@ class Kubeadm(InContainer):
         kubelet = f"ExecStart={self._tool('kubelet')} --config=/var/lib/kubelet/config.yaml --node-ip={host.address}"
         phases = ["certs all", "etcd local"]
         if host.name == "m1":
-            load_image(host, self.loader, f"localhost/kube-apiserver:{version}", self._tool("kube-apiserver"))
             phases += ["kubeconfig all", "control-plane apiserver"]
             kubelet += " --kubeconfig=/etc/kubernetes/kubelet.conf"
         host.run(f"rm {self.cert} {self.key}")
@@ -210,7 +211,8 @@ class Kubeadm(InContainer):
     def kubectl(self):
         return f"{self._tool('kubectl')} --kubeconfig /etc/kubernetes/super-admin.conf --cache-dir /tmp/kubectl"
 
-    def running_dependents(self, host):
-        if host.name != "m1":
-            return []
-        return host.run(f"{self.kubectl} --request-timeout 5s get -o name namespace default", check=False).split()
+    def start_api_server(self, host):
+        manifest = yaml.safe_load(host.run("cat /etc/kubernetes/manifests/kube-apiserver.yaml"))
+        load_image(host, self.loader, manifest["spec"]["containers"][0]["image"], self._tool("kube-apiserver"))
+        host.run("systemctl restart kubelet")
+        host.wait(f"sleep 2; {self.kubectl} get namespace default")
