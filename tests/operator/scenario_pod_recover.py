@@ -117,6 +117,18 @@ def wrong_member_id(cluster):
     assert "member_id" in recover(cluster)
 
 
+def owned_by_root(cluster):
+    """As after a copy by root. The member keeps its data."""
+    pod, ids = cluster.pods["etcd-1"], {member["ID"] for member in cluster.oracle.members()}
+    subprocess.run(["chown", "-R", "0:0", pod.volume / "data/member"], check=True)
+    pod.signal(signal.SIGKILL)
+    flags = (f"--kubernetes={cluster.namespace}/etcd", f"--helper-image={HELPER_IMAGE}")
+    output = cluster.balsadm("recover", *flags, "--yes", code=3)
+    subprocess.run(output["next"][0], shell=True, env=cluster.environment, check=True)
+    recover(cluster)
+    assert {member["ID"] for member in cluster.oracle.members()} == ids
+
+
 def quota(cluster):
     with suppress(RequestFailed):
         for _ in range(1000):

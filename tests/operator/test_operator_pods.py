@@ -67,7 +67,7 @@ def test_the_random_operator(first, tmp_path):
     "checks",
     [
         "one_volume+two_volumes+damaged_db+listing+rejoins_at_the_prompt",
-        "removed_by_hook+wrong_member_id+quota+scaled_to_one",
+        "removed_by_hook+wrong_member_id+owned_by_root+quota+scaled_to_one",
     ],
 )
 def test_one_recover_repairs_a_statefulset_without_a_cluster_file(checks, tmp_path):
@@ -78,7 +78,7 @@ def test_one_recover_repairs_a_statefulset_without_a_cluster_file(checks, tmp_pa
 @pytest.mark.parametrize(
     "checks",
     [
-        "running_api_server+torn_wal+damaged_db+deleted_data",
+        "deleted_namespace+running_api_server+torn_wal+damaged_db+deleted_data",
         "unparsable_manifest+quota+expired_certificates+new_address",
     ],
 )

@@ -61,6 +61,12 @@ def fingerprint(host: MemberHost) -> str:
     return machine_of(host).run(_script(host).call("fingerprint"))
 
 
+def denied_file(host: MemberHost) -> tuple[str, str] | None:
+    """The `UID:GID` that runs the host's scripts, and a file of the member that this user may not use."""
+    user, _, path = machine_of(host).run(_script(host).call("denied_file")).partition(" ")
+    return (user, path) if path else None
+
+
 def lacks_log(files: str) -> bool:
     """Whether a `fingerprint` is that of a db file without any WAL file."""
     return files.startswith("*.wal")

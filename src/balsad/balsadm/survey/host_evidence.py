@@ -237,6 +237,8 @@ class HostExaminer:
         elif self.announce_helper is not None:
             self.announce_helper(host.pod)
             try:
+                if obstacle := obstacles.denied_in_pod(host):
+                    return replace(evidence, data=DataState.PRESENT, obstacle=obstacle)
                 evidence = self._read_files(evidence, member, host)
                 # A replacement puts it right, but needs a quorum. Without one, the data may be the best there is.
                 if evidence.data is DataState.PRESENT and self.has_quorum and (path := wrong_id_file(host, member.id)):

@@ -22,8 +22,10 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
+from balsad.balsadm.hosts.placement import denied_file
 from balsad.balsadm.hosts.processes import count_sockets
 from balsad.balsadm.hosts.programs import program_error
+from balsad.balsadm.hosts.supervisors.statefulset.ownership import chown_command
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.survey.data.positions import stored_members
 from balsad.balsadm.survey.data.remote_db import read_db
@@ -103,6 +105,14 @@ def foreign_owner(host: MemberHost, message: str) -> Obstacle | None:
             command = host.command_from_here(command_line("chown", "-R", owner, path))
             return Obstacle(id="ownership", command=command, facts={"path": path, "user": host.user})
     return None
+
+
+def denied_in_pod(host: MemberHost) -> Obstacle | None:
+    """A helper pod runs as the member's user, so such files would seem to be missing."""
+    if (denied := denied_file(host)) is None:
+        return None
+    user, path = denied
+    return Obstacle(id="pod-ownership", command=chown_command(host, user), facts={"path": path, "user": user})
 
 
 def broken_program(installation: Installation) -> Obstacle | None:

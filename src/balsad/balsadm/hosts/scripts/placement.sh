@@ -4,8 +4,21 @@
 
 set -eu
 
+# Prints this user's UID:GID and the first of the member's files that this user may not use.
+denied_file() {
+    for file in "$data/member" "${db%/*}" "$db" "${wal:-$data/member/wal}" "${wal:-$data/member/wal}"/*.wal "$data"; do
+        if [ ! -e "$file" ]; then continue; fi
+        if [ ! -r "$file" ] || { [ ! -w "$file" ] && [ "$file" != "$data" ] && [ "$(stat -L -c %u "$file")" != "$(id -u)" ]; }; then
+            echo "$(id -u):$(id -g) $file"; return
+        fi
+    done
+}
+
 # Every write changes the last segment of the log, and every commit of the db one of its first two pages.
 fingerprint() {
+    if [ -n "${runs_as_member:-}" ] && denied=$(denied_file) && [ -n "$denied" ]; then
+        echo "${denied#* }: permission denied for the user ${denied%% *}" >&2; exit 1
+    fi
     # Debian's BusyBox has no cksum.
     sum=$(command -v cksum || command -v md5sum) || { echo "neither cksum nor md5sum is installed" >&2; exit 1; }
     last=''

@@ -163,7 +163,7 @@ class Runner:
         if earlier is not None:
             self.output.find("abandons-operation", about=earlier.id)
         if (displacement := operation.displacement()) is not None:
-            data_gate.announce(displacement)
+            FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
         self.confirm([self._describe(step) for step in operation.steps()])
         if is_slow:

@@ -33,7 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.pod-peer-url": "{member} would get the peer URL {url}, but the pod {pod} advertises {found}. Nothing was changed. Correct the member's URL or the pod template.",
     "problem.pod-unreachable": "kubectl lost contact with the helper pod for {member} ({host}): {reason}.",
     "problem.pod-not-stopped": "etcd in the pod {pod} has not stopped after {seconds} s. Check its node and its events: {command}",
-    "problem.files-in-use": "{member} is running, and balsadm does not mount the volume of a running member unless its plan says so.",
+    "problem.files-in-use": "{member} is running or has just restarted, so its volume was not read. balsadm mounts the volume of a running member only if the plan says so.",
     "problem.node-lost": "The pod {pod} is on the node {node}, which does not respond, so its etcd can be neither examined nor stopped. Repair the node, or make sure that it is off and delete its Node object; Kubernetes then moves the pod. Only if its volume is permanently lost, also run `{delete}`. Then repeat this command. For details: {command}",
     "problem.pod-not-gone": "The pod {pod} and its volume can be reached, so --gone does not apply to it. Nothing was changed. Run the command without it.",
     "finding.mounts-running-volume": "{about} is running, and this command needs its files, so it mounts its volume in a helper pod. Under SELinux, that can lock etcd out of its data until the pod restarts. A dry run does not mount it.",

@@ -64,6 +64,7 @@ TEXTS: Final[dict[str, str]] = {
     "evidence.disk-full": "The disk of {path} on {host} is full ({free} free). Free space there, but delete nothing in its `member` directory or its WAL.",
     "evidence.second-etcd": "On {host}, {address} is already in use by a second etcd, {holder}.",
     "evidence.port-taken": "On {host}, {address} is already in use by another program.",
+    "evidence.pod-ownership": "Its user, {user}, has no access to {path} on {host}. Changing the owner needs a pod that runs as root, or root on the node.",
     "evidence.ownership": "Files in {path} on {host} do not belong to its user, {user}.",
     "evidence.setting": "{reason}",
     "evidence.peer-port": "Its peer port is blocked: {url} accepts connections from its own host, but not from {other}. Check the firewalls of both hosts, and the route.",

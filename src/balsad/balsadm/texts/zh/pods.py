@@ -33,7 +33,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.pod-peer-url": "{member} 将使用 peer URL {url}，但 Pod {pod} 通告的是 {found}。未做任何更改。请更正成员的 URL 或 Pod 模板。",
     "problem.pod-unreachable": "kubectl 与 {member}（{host}）的辅助 Pod 失去联系：{reason}。",
     "problem.pod-not-stopped": "Pod {pod} 中的 etcd 在 {seconds} 秒后仍未停止。请检查它的节点和事件：{command}",
-    "problem.files-in-use": "{member} 正在运行。除非计划中写明，balsadm 不会挂载运行中成员的卷。",
+    "problem.files-in-use": "{member} 正在运行或刚刚重启，因此没有读取它的卷。除非计划中写明，balsadm 不会挂载运行中成员的卷。",
     "problem.node-lost": "Pod {pod} 位于节点 {node} 上，该节点没有响应，因此无法检查或停止其中的 etcd。请修复该节点，或确认它已关机后删除它的 Node 对象，Kubernetes 随后会迁移该 Pod。仅当它的卷已永久丢失时，再运行 `{delete}`。然后重新运行本命令。详情：{command}",
     "problem.pod-not-gone": "Pod {pod} 及其卷可以访问，因此 --gone 不适用于它。未做任何更改。请去掉该参数后再运行。",
     "finding.mounts-running-volume": "{about} 正在运行，而本命令需要它的文件，因此会在辅助 Pod 中挂载它的卷。在 SELinux 下，这可能使 etcd 在 Pod 重启前无法访问自己的数据。试运行不会挂载。",

@@ -64,6 +64,7 @@ TEXTS: Final[dict[str, str]] = {
     "evidence.disk-full": "{host} 上 {path} 所在的磁盘已满（剩余 {free}）。请释放空间，但不要删除其 `member` 目录或 WAL 中的任何内容。",
     "evidence.second-etcd": "在 {host} 上，{address} 已被另一个 etcd（{holder}）占用。",
     "evidence.port-taken": "在 {host} 上，{address} 已被另一个程序占用。",
+    "evidence.pod-ownership": "其运行用户 {user} 无权访问 {host} 上的 {path}。修改属主需要以 root 运行的 Pod，或节点上的 root 权限。",
     "evidence.ownership": "{host} 上 {path} 中的文件不属于其运行用户 {user}。",
     "evidence.setting": "{reason}",
     "evidence.peer-port": "其 peer 端口被阻断：{url} 接受来自本主机的连接，但不接受来自 {other} 的连接。请检查两台主机的防火墙和路由。",

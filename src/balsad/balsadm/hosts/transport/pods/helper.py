@@ -79,7 +79,7 @@ class Helpers:
     def __init__(self, statefulset: StatefulSet) -> None:
         self._statefulset = statefulset
         self._api = statefulset.api
-        self._image = statefulset.settings.get("helper-image", DEFAULT_IMAGE)
+        self.image = statefulset.settings.get("helper-image", DEFAULT_IMAGE)
         self._process = secrets.token_hex(6)
         self._names: dict[tuple[str, bool], str] = {}
         self._shells: dict[tuple[str, ...], ConnectionPool] = {}
@@ -175,7 +175,7 @@ class Helpers:
             raise node_lost(self._statefulset, name, node)
         member = MemberPod(self._statefulset, name, pod)
         claims = self._claims_to_mount(member) if with_data else None
-        manifest = helper_manifest(member, self._image, self._process, claims)
+        manifest = helper_manifest(member, self.image, self._process, claims)
         helper = self._api.find(f"pods/{self._names[name, with_data]}") if (name, with_data) in self._names else None
         if helper is not None and "deletionTimestamp" not in helper["metadata"]:
             is_beside = member.pod["spec"].get("nodeName") in (None, helper["spec"].get("nodeName"))
@@ -202,7 +202,7 @@ class Helpers:
         detail, status = state.get("waiting") or state.get("terminated") or {}, helper["status"]
         if "terminated" in state or detail.get("reason") in (*PULL_ERRORS, "CreateContainerConfigError"):
             reason = (detail.get("message") or detail.get("reason", "-")).strip()
-            return Problem("helper-image", code=REFUSED, pod=name, image=self._image, reason=reason)
+            return Problem("helper-image", code=REFUSED, pod=name, image=self.image, reason=reason)
         node, unschedulable = helper["spec"].get("nodeName"), _unschedulable(helper)
         if node and status["phase"] == "Pending" and not state and waited_s > _ACCEPT_S:
             self._silent_nodes.add(node)
