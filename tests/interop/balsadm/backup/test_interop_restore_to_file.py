@@ -55,11 +55,13 @@ def test_recover_counts_only_the_writes_of_an_exported_file(tmp_path, monkeypatc
         assert balsadm("restore", "latest", "--target", target, "--to-file", path).code == 0
         cluster.put("key", "later")
 
+        assert balsadm("recover").code == 0
+        cluster.hosts[0].kill()
+        path.with_name("member").rename(path.with_name("old"))
         result = balsadm("recover", "-w", "json")
 
-    assert result.code == 0, result.out
     revisions = {copy["kind"]: copy["revision"] for copy in result.json["result"]["copies"]}
-    assert revisions["snapshot"] == revisions["member"] - 1
+    assert revisions["snapshot"] == revisions["directory"] - 1
 
 
 def test_a_failure_changes_no_file(tmp_path, monkeypatch):

@@ -81,9 +81,9 @@ def test_data_that_a_pods_user_cannot_read_is_not_taken_for_missing(tmp_path):
     tmp_path.chmod(0o755)
     (tmp_path / "member").mkdir(0)
     functions = next(path for path in SCRIPTS if path.name == "placement.sh").read_text()
-    script = f"runs_as_member=yes data=. db=member/snap/db\n{functions}\nfingerprint"
+    script = f"runs_as_member=yes data=. side=. wal= stamp=1 db=member/snap/db\n{functions}\nfingerprint"
 
     done = subprocess.run(["sh", "-c", script], cwd=tmp_path, user=os.geteuid() or 65534, capture_output=True)
 
     (tmp_path / "member").rmdir()
-    assert (done.returncode, done.stderr.split(b":")[0]) == (1, b"./member")
+    assert (done.returncode, done.stderr.split(b":")[0]) == (1, b"./member"), done.stderr
