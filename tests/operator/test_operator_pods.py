@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.kit.pods.cluster import SHAPES
 from tests.kit.pods.kubernetes import run_on_node
+from tests.kit.processes.variants import soak
 
 REPAIRS = "tests.operator.scenario_pods"
 DISASTERS = "lost_volume+full_database+all_data_lost+lost_majority"
@@ -26,7 +26,7 @@ def test_a_running_member_is_mounted_only_if_the_plan_says_so(tmp_path):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("shape", [*SHAPES, "balsad"])
+@pytest.mark.parametrize("shape", ["tls", "hook", "balsad", *soak("plain", release=False)])
 def test_one_command_repairs_each_disaster(shape, tmp_path):
     run_on_node(tmp_path, REPAIRS, f"{shape},{DISASTERS}+restart+contract")
 
