@@ -235,6 +235,21 @@ def restored_with_a_bump(stage):
 
 
 @scene()
+def renamed_db_and_earlier_data_dir(stage):
+    (host,) = stage.hosts
+    host.stop()
+    shutil.copytree(host.path(MEMBER), host.path("/opt/etcd/old/member"))
+    host.path(f"{MEMBER}/snap/db").rename(host.path(f"{MEMBER}/snap/db.bak"))
+    shutil.rmtree(host.path(f"{MEMBER}/wal"))
+    host.start()
+    stage.write("new")
+    copies = stage.run("recover --yes", 1)["result"]["copies"]
+    assert {copy["name"] for copy in copies} == {"m1", "m1:/opt/etcd/old/member", f"m1:{MEMBER}/snap/db.bak"}
+    stage.run(f"recover --yes --from m1:{MEMBER}/snap/db.bak")
+    assert stage.has("first")
+
+
+@scene()
 def backups_without_the_cluster_file(stage):
     timer = stage.hosts[0].path("/etc/systemd/system/timers.target.wants/balsad-backup-prod.timer")
     timer.parent.mkdir()

@@ -21,7 +21,7 @@ _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
 _LINE: Final = re.compile(r"^(began|directory|file|job) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
-    r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$"
+    r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$|/db[^/]*$"
 )
 _PAGE_BYTES: Final = 4096
 _HASH_BYTES: Final = 32

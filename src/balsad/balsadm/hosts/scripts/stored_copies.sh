@@ -49,11 +49,18 @@ list_copies() {
             /var/lib/etcd*/member /var/lib/etcd*/*/member /var/etcd*/member /data/etcd*/member /*.etcd/member \
             ~/*/member /home/*/"$base"/member /opt/*/"$base"/member /srv/*/"$base"/member /"$base"/member \
             ~/member* ~/*/*/member /backup*/member* /backup*/*/member /var/backup*/*/member /data/backup*/*/member \
-            /opt/backup*/*/member /srv/backup*/*/member; do
+            /opt/backup*/*/member /srv/backup*/*/member /data*/*/member /data*/*/*etcd*/member /data*/*etcd*/*/member \
+            /etcd*/member /etcd*/*/member /var/etcd*/*/member /opt/*etcd*/member /opt/*etcd*/*/member \
+            /srv/*etcd*/member /srv/*etcd*/*/member /home/*/*etcd*/member /home/*etcd*/*/member; do
             # shellcheck disable=SC3013 # dash and BusyBox have -ef
             if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$1/member" ]; then
                 stat -L -c 'directory %Y %s %n' "$path/snap/db"
             fi
+        done
+        # A db file or its directory that was renamed in place. A defragmentation writes db.tmp.
+        for path in "$1"/member/snap/db?* "$1"/member/snap?*/db "$1"/member/db* "$1"/db*; do
+            case $path in */db.tmp*) continue ;; esac
+            if [ -f "$path" ]; then stat -L -c 'file %Y %s %n' "$path"; fi
         done
         files_below 1 ~ "$1" "${above:-/}"
         # shellcheck disable=SC2046 # these paths have no whitespace
