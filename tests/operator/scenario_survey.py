@@ -249,6 +249,17 @@ def renamed_db_and_earlier_data_dir(stage):
     assert stage.has("first")
 
 
+@scene(size=3)
+def wrong_peer_url_and_lost_data(stage):
+    """A replacement at the listed URL would never join."""
+    first, _, lost = stage.hosts
+    lost.erase_data()
+    stage.write("second")
+    (listed,) = (member for member in stage.oracle.members([first.address]) if member["name"] == lost.name)
+    stage.oracle.call(first.address, "cluster/member/update", ID=listed["ID"], peerURLs=[lost.client_url])
+    assert stage.run("recover --yes", 3)["result"]["situation"] == "blocked"
+
+
 @scene()
 def backups_without_the_cluster_file(stage):
     timer = stage.hosts[0].path("/etc/systemd/system/timers.target.wants/balsad-backup-prod.timer")

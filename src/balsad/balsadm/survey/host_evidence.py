@@ -221,7 +221,8 @@ class HostExaminer:
             obstacle = obstacle or self._setting(installation)
             if obstacle is None and evidence.data is DataState.PRESENT:
                 obstacle = obstacles.broken_program(installation)
-        if obstacle is None and (evidence.is_running or evidence.data is DataState.PRESENT) and not member.leader_id:
+        would_rejoin = evidence.data is DataState.PRESENT or (self.has_quorum and member.health is not Health.UNSTARTED)
+        if obstacle is None and (evidence.is_running or would_rejoin) and not member.leader_id:
             obstacle = obstacles.unserved_peer_url(member, installation, is_running=evidence.is_running)
         if obstacle is None and evidence.is_running and member.health is Health.STOPPED:
             obstacle = obstacles.unserved_client_url(member, installation)

@@ -48,7 +48,7 @@ list_copies() {
         for path in "$1"/* "$1"/*/member "$above"/member* "$above/$base"?* "$above"/*/member "$above"?*/"$base"/member \
             /var/lib/etcd*/member /var/lib/etcd*/*/member /var/etcd*/member /data/etcd*/member /*.etcd/member \
             ~/*/member /home/*/"$base"/member /opt/*/"$base"/member /srv/*/"$base"/member /"$base"/member \
-            ~/member* ~/*/*/member /backup*/member* /backup*/*/member /var/backup*/*/member /data/backup*/*/member \
+            ~/member* ~/*etcd* ~/*/*/member /backup*/member* /backup*/*/member /var/backup*/*/member /data/backup*/*/member \
             /opt/backup*/*/member /srv/backup*/*/member /data*/*/member /data*/*/*etcd*/member /data*/*etcd*/*/member \
             /etcd*/member /etcd*/*/member /var/etcd*/*/member /opt/*etcd*/member /opt/*etcd*/*/member \
             /srv/*etcd*/member /srv/*etcd*/*/member /home/*/*etcd*/member /home/*etcd*/*/member; do
@@ -57,6 +57,10 @@ list_copies() {
                 stat -L -c 'directory %Y %s %n' "$path/snap/db"
             fi
         done
+        # Any user can write there, so only directories of root and of the data's owner count.
+        find /tmp/*etcd* /tmp/member* /var/tmp/*etcd* /var/tmp/member* -maxdepth 3 \
+            ! -user 0 ! -user "$(stat -L -c %u "$1" || echo 0)" -prune -o \
+            -type f -path '*/snap/db' -exec stat -c 'directory %Y %s %n' {} +
         # A db file or its directory that was renamed in place. A defragmentation writes db.tmp.
         for path in "$1"/member/snap/db?* "$1"/member/snap?*/db "$1"/member/db* "$1"/db*; do
             case $path in */db.tmp*) continue ;; esac
