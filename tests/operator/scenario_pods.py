@@ -59,7 +59,7 @@ def crash_loop(cluster):
     status = cluster.balsadm("status", code=1)
     assert [member["name"] for member in status["result"]["members"] if member["health"] == "crash-loop"] == [pod.name]
     log = subprocess.run(status["findings"][0]["remedy"], shell=True, env=cluster.environment, capture_output=True)
-    assert log.stdout
+    assert log.stdout, log
     repair(cluster, "recover", "member", pod.name)
 
 
