@@ -3,7 +3,6 @@
 import json
 import os
 import signal
-import subprocess
 import sys
 import tomllib
 from functools import partial
@@ -58,8 +57,7 @@ def crash_loop(cluster):
     wait_until(lambda: "CrashLoopBackOff" in json.dumps(pod.resource["status"]), interval_s=1)
     status = cluster.balsadm("status", code=1)
     assert [member["name"] for member in status["result"]["members"] if member["health"] == "crash-loop"] == [pod.name]
-    log = subprocess.run(status["findings"][0]["remedy"], shell=True, env=cluster.environment, capture_output=True)
-    assert log.stdout, log
+    assert status["findings"][0]["remedy"] == f"balsadm recover member {pod.name}", status["findings"]
     repair(cluster, "recover", "member", pod.name)
 
 
