@@ -360,7 +360,8 @@ def majority_restarted_empty(stage):
     refusal = stage.run(f"member remove {int(listed['ID']):x} --gone --yes", 3)
     assert refusal["findings"][0]["id"] == "remove-has-writes"
     assert stage.stops_at("two-histories", 3) == "recover --from m3"
-    stage.recover("--from m1 --dry-run", steps=["recover member"])
+    stage.recover("--from m1", steps=["recover member"])
+    assert listed["ID"] not in [member["ID"] for member in stage.oracle.members()]
 
 
 @scene(actions.StartMembers, actions.MoveToAddress, actions.RemoveLost, actions.AddOnHost, size=3)

@@ -15,7 +15,7 @@ from typing import Final
 from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.facts import Facts
 from balsad.balsadm.survey.table import blockers, members, sources
-from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.situation import Question, Situation
 from balsad.balsadm.survey.table.situation import SituationId as Id
@@ -246,6 +246,7 @@ def situation_of(facts: Facts, member: str = "") -> Situation:
     # A situation without members, such as a full database, is that of a finding about the whole cluster.
     own = (item for item in (first, *others) if member in item.members or not (member or item.members))
     situation = next(own, first)
-    # No member gets the cluster's data before the operator has chosen to keep it.
-    is_premature = first.question is Question.HISTORY and isinstance(situation.action or situation.offer, RecoverMember)
+    action = situation.action or situation.offer
+    # No member is replaced or removed before the operator has chosen a history.
+    is_premature = first.question is Question.HISTORY and isinstance(action, RecoverMember | RemoveLost)
     return first if is_premature else situation

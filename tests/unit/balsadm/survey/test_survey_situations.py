@@ -367,3 +367,11 @@ def test_a_tie_between_hashes_is_left_to_the_operator():
     situation = situations(survey("up", "up", hashes=hashes(7, 8)))[0]
 
     assert (situation.action, situation.question) == (None, Question.AGREE)
+
+
+def test_a_wrong_owner_is_corrected_before_the_chosen_history_is_installed():
+    host = replace(EXAMINED, obstacle=Obstacle(id="ownership", command="chown"))
+    facts = with_last(replace(ONE_DOWN, copies=(SNAPSHOT,)), host=host)
+
+    assert situations(facts)[0].id is SituationId.WRITES_ELSEWHERE
+    assert situations(facts, Answers(source=SNAPSHOT.name))[0].command == "chown"

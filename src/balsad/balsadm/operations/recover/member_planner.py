@@ -12,7 +12,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url
 from balsad.balsadm.hosts.inspection import host_for_script, reinspect
 from balsad.balsadm.hosts.installed_program import require_not_newer
-from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
@@ -24,6 +24,7 @@ from balsad.balsadm.operations.recover.replace_member import (
 )
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.data.positions import read_positions
 from balsad.balsadm.survey.member_hosts import (
     inspect_member,
     refuse_host_of_another,
@@ -69,10 +70,11 @@ class MemberPlanner:
         db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
         if not script_dir:
             HostWork(host, journal.stamp).require_space_to_replace(db_bytes)
+        old_id = old.member.ID or (0 if script_dir or host.pod else self._nameless_id(host))
         plan = MemberPlan(
             member=old.name,
-            old_id=old.member.ID,
-            is_learner=old.member.isLearner or not old.member.ID,
+            old_id=old_id,
+            is_learner=old.member.isLearner or not old_id,
             host=host,
             stamp=journal.stamp,
             print=script_dir,
@@ -84,6 +86,15 @@ class MemberPlanner:
             self._require_established_program(plan)
         report_finalizing(self._output, self._cluster, old, others)
         return plan
+
+    def _nameless_id(self, host: MemberHost) -> int:
+        """Of a voter that is listed without a name, but has run on this host; 0 if there is none.
+
+        The leader may remember its log, so it cannot start empty under that ID.
+        """
+        listed = [other.member for other in self.others if self._peer_url in other.member.peerURLs]
+        ids = [member.ID for member in listed if not member.name and not member.isLearner]
+        return ids[0] if ids and read_positions([host])[0].member_id == ids[0] else 0
 
     def _require_established_program(self, plan: MemberPlan) -> None:
         """After a package update, the repair would be an upgrade without any checks."""

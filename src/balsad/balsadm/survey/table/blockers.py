@@ -226,12 +226,13 @@ def _data_repair(case: Case, member: MemberFacts) -> str:
     return SalvageData().line if len(case.facts.voters) == 1 else RecoverQuorum().line
 
 
-def blocked(case: Case) -> Iterator[Situation]:
-    """One for each kind of cause, with the commands for all its hosts."""
+def blocked(case: Case, only: str = "") -> Iterator[Situation]:
+    """One for each kind of cause, with the commands for all its hosts. `only` selects one kind."""
     kinds: dict[str, dict[str, str]] = {}
     for member in case.having(Condition.BLOCKED):
         assert member.host.obstacle is not None
-        kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
+        if only in ("", member.host.obstacle.id):
+            kinds.setdefault(member.host.obstacle.id, {})[member.name] = member.host.obstacle.command
     for commands in kinds.values():
         yield Situation(SituationId.BLOCKED, tuple(commands), _on_each_host(commands.values()), RECOVER)
 

@@ -57,6 +57,7 @@ def other_histories(case: Case) -> Iterator[Situation]:
     action = _keep_history(case, others) if case.answers.source else None
     if action is not None:  # it would be refused, or its members would not come back
         yield from blockers.certificates(case)
+        yield from blockers.blocked(case, only="ownership")  # new data gets the owner of the old
         yield from () if isinstance(action, Rebuild) else members.forced(case)
     cloned = {member.host.data_of for member in facts.members}  # what such a member reports may be its clone's
     sources = [member for member in own if member.id not in cloned] or own
