@@ -8,6 +8,7 @@ import pytest
 
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_host
+from balsad.balsadm.hosts.model.host import MemberHost
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.hosts.supervisor_contract import check_supervisor
 from tests.kit.hosts.systemd_hosts import systemd_hosts
@@ -47,6 +48,17 @@ def test_start_and_stop_commands(tmp_path, monkeypatch):
             check_supervisor(host, cluster.wait)
 
 
+def test_a_static_pod_without_a_kubelet_says_so(tmp_path):
+    sandbox.run("no-kubelet,", tmp_path, 300, body=MODULE)
+
+
+def check_missing_kubelet(directory):
+    manifest = directory / "etcd.yaml"
+    manifest.touch()
+    state = supervisor_of(MemberHost(name="m1", data_dir=str(directory), manifest=str(manifest))).state()
+    assert not state.running and "no kubelet" in state.description, state
+
+
 def check_threads(directory):
     prepare_sandbox(directory)
     with thread_site(directory, Random(1), size=1, has_tls=False) as site:
@@ -77,5 +89,7 @@ if __name__ == "__main__":
     kind, directory = sys.argv[1].removesuffix(","), Path(sys.argv[2])
     if kind == "threads":
         check_threads(directory)
+    elif kind == "no-kubelet":
+        check_missing_kubelet(directory)
     else:
         check_installed(kind, directory)
