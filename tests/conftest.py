@@ -1,6 +1,7 @@
 """Settings for the whole suite. Because this file exists, pytest puts the repository root on `sys.path`."""
 
 import contextlib
+import logging
 import os
 import signal
 import sys
@@ -60,6 +61,16 @@ STARTED_FIRST = (
     "tests/simulation/",
 )
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""
+
+
+@pytest.fixture(autouse=True)
+def _restore_log_level():
+    """A command that runs in the test's process sets the level, which would hide log records from later tests."""
+    logger = logging.getLogger("balsad")
+    level = logger.level
+    yield
+    if logger.level != level:
+        logger.setLevel(level)
 
 
 def pytest_collection(session: pytest.Session) -> None:
