@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
@@ -15,6 +17,7 @@ from balsad.balsadm.hosts.installed_program import require_not_newer
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
+from balsad.balsadm.hosts.transport.machine import FilesInUse
 from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
 from balsad.balsadm.operations.recover.replace_member import (
     MemberGoal,
@@ -70,7 +73,7 @@ class MemberPlanner:
         db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
         if not script_dir:
             HostWork(host, journal.stamp).require_space_to_replace(db_bytes)
-        old_id = old.member.ID or (0 if script_dir or host.pod else self._nameless_id(host))
+        old_id = old.member.ID or (0 if script_dir else self._nameless_id(host))
         plan = MemberPlan(
             member=old.name,
             old_id=old_id,
@@ -94,7 +97,10 @@ class MemberPlanner:
         """
         listed = [other.member for other in self.others if self._peer_url in other.member.peerURLs]
         ids = [member.ID for member in listed if not member.name and not member.isLearner]
-        return ids[0] if ids and read_positions([host])[0].member_id == ids[0] else 0
+        with suppress(FilesInUse):  # a plan does not open the files of a running pod
+            if ids and read_positions([host])[0].member_id == ids[0]:
+                return ids[0]
+        return 0
 
     def _require_established_program(self, plan: MemberPlan) -> None:
         """After a package update, the repair would be an upgrade without any checks."""
