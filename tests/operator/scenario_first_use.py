@@ -328,6 +328,8 @@ def forced_new_cluster(operator):
     """The cluster is healthy, and only the host of its first member shows the cause."""
     cluster = operator.cluster
     first, *removed = cluster.members
+    # The flag discards all after the commit index on disk, which etcd syncs only with the next entry.
+    cluster.etcdctl(first, "alarm", "list")
     for host in cluster.members:
         operator.installation.stop(host)
     first.run(
