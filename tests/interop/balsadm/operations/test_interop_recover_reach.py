@@ -66,6 +66,7 @@ def test_members_without_an_endpoint_are_discovered(tmp_path: Path, monkeypatch:
         cluster.config.write_text(text)
         cluster.note_id()
         cluster[0].kill()
+        cluster.wait(cluster[1], cluster[2])  # m1 may have been their leader
 
         refused = balsadm("recover", "quorum", "--dry-run")
         status = balsadm("status", "-w", "json").json
