@@ -69,6 +69,7 @@ def test_live_keys_must_be_deleted_before_space_can_be_recovered(
         host.flags = ["--quota-backend-bytes=2000000"]
         host.write_script(f"{host.name}={host.peer_url}")
         host.start()
+        cluster.leader()  # `wait` needs a write, which exceeds the quota
 
         full = balsadm("recover", "space", "--yes")
         cluster.delete("/jobs/")
