@@ -217,8 +217,10 @@ def test_the_wal_of_a_killed_etcd_is_continued_by_balsad_and_back(tmp_path: Path
     theirs: list[str] = []
     ours: list[str] = []
     like: Member | None = None
+    # That release applies an entry before it is in the WAL. A db with its index would skip our entry at that index.
+    flags = ("--backend-batch-interval=1h",) if real_release() == OLD else ()
     for turn in range(2):
-        with start(real(), data_dir, like=like) as member:
+        with start(real(), data_dir, *flags, like=like) as member:
             assert set(member.etcdctl("get", "ours", "--prefix", "--keys-only").split()) == set(ours)
             theirs += put_until_killed(member, f"theirs{turn}", 200)
             like = member
