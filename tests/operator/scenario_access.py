@@ -19,6 +19,7 @@ RECOVER = "sudo /var/ops/bin/balsadm recover"
 
 
 def lose_data(operator, hosts):
+    operator.cluster.etcdctl(operator.cluster.members[0], "get", "ready")  # the survivor has every write
     for host in hosts:
         operator.installation.stop(host)
         host.run(f"rm -rf {operator.installation.data_dir}/member")
