@@ -344,10 +344,13 @@ def forced_new_cluster(operator):
 
 def full_database(operator):
     cluster, value = operator.cluster, "x" * 100_000
-    for _ in range(2 * QUOTA_BYTES // len(value)):
-        if not cluster.etcdctl(cluster.members[0], "put", "large", value, check=False):
-            break
-    wait_until(lambda: "NOSPACE" in cluster.etcdctl(cluster.members[0], "alarm", "list"), "the alarm is raised")
+
+    def is_full():
+        """A put also fails if it times out."""
+        has_failed = not cluster.etcdctl(cluster.members[0], "put", "large", value, check=False)
+        return has_failed and "NOSPACE" in cluster.etcdctl(cluster.members[0], "alarm", "list")
+
+    wait_until(is_full, "the alarm is raised", timeout_s=600)
     assert subcommands(recover(operator)) == ["recover space"]
 
 
