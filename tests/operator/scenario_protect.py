@@ -95,6 +95,7 @@ def disaster(cluster):
         print(sheet)
 
         etcdctl(cluster, "put", "/config", "wanted")
+        wait_until_stored(cluster, host)  # A change has the time at which the archiver received it.
         second = int(time.time()) + 3  # Times are accurate to a second.
         wait_until(lambda: time.time() > second + 3, "the chosen second has passed")
         etcdctl(cluster, "put", "/config", "too late")
