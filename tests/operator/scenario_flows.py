@@ -203,6 +203,7 @@ def back_up_and_restore(hosts: Hosts) -> Path:
     assert m1.etcdctl("TLS3", "EP3", "put", "/name/1", "test").out == "OK\n"
     assert m1.etcdctl("TLS3", "EP3", "get", "/name/1").out == "/name/1\ntest\n"
     note("S24: snapshot save")
+    m1.eventually("get", "/name/1", holds=bool)  # a snapshot has only what its member has applied
     backup = m1.folder / "mysnapshot.db"
     assert m1.etcdctl("TLS3", "EP1", "snapshot", "save", "mysnapshot.db").out == "Snapshot saved at mysnapshot.db\n"
     assert backup.stat().st_mode & 0o777 == 0o600
@@ -234,6 +235,7 @@ def replace_a_dead_member(hosts: Hosts) -> None:
     listed = member_lines(m1.etcdctl("TLS3", "EP1", "member", "list").out)
     dead = next(row[0] for row in listed if row[2] == "etcd03")
     m3.die()
+    m1.eventually("get", "/name/1", holds=bool)  # m3 may have been the leader
     note("S35: endpoint status of three, one of them dead")
     said = m1.etcdctl("TLS3", "EP3", "endpoint", "status", "--write-out=table", status=1)
     assert f"Failed to get the status of endpoint {m3.client_url} (context deadline exceeded)" in said.err, said
