@@ -20,7 +20,7 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.proxies import Proxy, start_proxy
 from tests.kit.processes.servers import Member, Program, balsad, newest, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import WaitTimeout, wait_until
 
 WAIT_S = 120.0
 LEASING = "--experimental-leasing-prefix=lease/"
@@ -229,6 +229,8 @@ def test_no_read_is_older_than_an_acknowledged_write(tmp_path: Path) -> None:
                 running.start(name, program)
                 running.wait_healthy(name)
                 is_over.wait(5)
+            with contextlib.suppress(WaitTimeout):  # the counts are checked below, once the threads have ended
+                wait_until(lambda: min(writes.values()) > 10, timeout_s=180)
             is_over.set()
             for thread in threads:
                 thread.join()
