@@ -10,9 +10,11 @@ import os
 import re
 import shlex
 import shutil
+import socket
 import sys
 import time
 import traceback
+from functools import partial
 from pathlib import Path
 from random import Random
 
@@ -20,8 +22,9 @@ from balsad.balsadm.survey.table import actions
 from tests.kit.random_operator.botched import BotchedRepair
 from tests.kit.random_operator.command import KILLED, Kill, preload
 from tests.kit.random_operator.operator import RandomOperator
-from tests.kit.random_operator.oracle import encode
+from tests.kit.random_operator.oracle import RequestFailed, encode
 from tests.kit.random_operator.thread_hosts import prepare_sandbox, thread_site
+from tests.kit.waiting import wait_for_success
 
 SCENES = {}
 MEMBER = "/srv/data/member"
@@ -49,13 +52,21 @@ class Stage:
         self.write("first")
 
     def write(self, key, count=3):
-        serving = self._botched.serving()
+        self._botched.serving()
+        serving = sorted(self.oracle.addresses())
+        for address in serving:  # an election may need several rounds
+            wait_for_success(partial(self.has, key, address), (RequestFailed,))
         for number in range(count):
             self.oracle.call(serving[0], "kv/put", key=encode(key), value=encode(str(number)))
         assert all(self.has(key, address) for address in serving)
 
     def has(self, key, address=""):
         return "kvs" in self.oracle.call(address or self.hosts[0].address, "kv/range", key=encode(key))
+
+    def start(self, host):
+        """For a member that cannot serve."""
+        host.start()
+        wait_for_success(lambda: socket.create_connection((host.address, 2379)).close(), (ConnectionError,))
 
     def compact(self):
         address = self.hosts[0].address
@@ -223,6 +234,7 @@ def restored_with_a_bump(stage):
     (host,) = stage.hosts
     host.path("/opt/saved.db").write_bytes(stage.oracle.snapshot())
     stage.write("late")
+    stage.save_from_cron(host)
     host.stop()
     host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
     flags = {"name": "m1", "initial_cluster": f"m1={host.peer_url}", "initial_advertise_peer_urls": host.peer_url}
@@ -232,6 +244,11 @@ def restored_with_a_bump(stage):
     host.start()
     stage.write("new", 1)
     assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{MEMBER}.old"
+    shutil.rmtree(host.path(f"{MEMBER}.old"))
+    assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{SNAPSHOT}"
+    host.erase_data()
+    stage.run(f"restore {host.path('/opt/saved.db')} --yes")
+    stage.recover(steps=[])
 
 
 @scene()
@@ -332,7 +349,7 @@ def expired_during_a_rebuild(stage):
     host.kill()
     stage.recover("--gone m1 --dry-run", steps=["recover abandon"])
     host.issue_certificate(days=-1)
-    host.start()
+    stage.start(host)
     stage.recover(steps=["certs renew", "recover resume"])
 
 
@@ -341,7 +358,7 @@ def mistyped_member(stage):
     (host,) = stage.hosts
     stage.oracle.call(host.address, "cluster/member/add", peerURLs=[f"http://{host.address}:2830"])
     host.stop()
-    host.start()
+    stage.start(host)
     stage.run(f"{stage.stops_at('unstarted-voters', 3)} --yes")
     assert "rebuild.kept" in stage.messages and not stage.messages & {"quorum.startable", "loss.unexamined"}
     assert stage.has("first")
@@ -379,6 +396,7 @@ def moved_and_lost_host(stage):
 @scene(actions.RecoverSpace)
 def deleted_files_and_full_disk(stage):
     (host,) = stage.hosts
+    stage.oracle.snapshot()  # commits the pending batch, which could need a new page
     host.set_disk_full(True)
     stage.stops_at("disk-full", 3)
     host.set_disk_full(False)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
+from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,7 +20,7 @@ from balsad.balsadm.output.progress import stage
 
 _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
-_LINE: Final = re.compile(r"^(began|directory|file|job) (\d+) (\d+) (/.*)$", re.MULTILINE)
+_LINE: Final = re.compile(r"^(began|directory|file|job|moved) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
     r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$|/db[^/]*$"
 )
@@ -48,17 +49,19 @@ class HostListing:
     """By their names or sizes. They were not opened."""
     has_backup_job: bool = False
     """Whether a unit of balsadm's guard or scheduled backup is enabled."""
+    moved: tuple[StoredFile, ...] = ()
+    """What may be data that a repair has moved aside, with the time of that move. It may be empty."""
 
 
 def list_copies(host: MemberHost) -> HostListing:
     script = _SCRIPT.call("list_copies", host.data_dir.rstrip("/"), host.wal_dir)
     lines = dict.fromkeys(_LINE.findall(machine_of(host).run(script, timeout_s=_SEARCH_S)))
-    found: dict[str, list[StoredFile]] = {"began": [], "directory": [], "file": [], "job": []}
+    found: dict[str, list[StoredFile]] = defaultdict(list)
     for kind, time, size, path in sorted(lines, key=lambda line: (int(line[1]), line[3]), reverse=True):
         found[kind].append(StoredFile(path.removesuffix("/snap/db"), float(time), int(size)))
     began_at = max((log.written_at for log in found["began"]), default=0.0)
     snapshots = tuple(filter(_may_be_snapshot, found["file"]))
-    return HostListing(began_at, tuple(found["directory"]), snapshots, has_backup_job=bool(found["job"]))
+    return HostListing(began_at, tuple(found["directory"]), snapshots, bool(found["job"]), tuple(found["moved"]))
 
 
 def _may_be_snapshot(file: StoredFile) -> bool:

@@ -83,3 +83,23 @@ def test_a_deliberate_removal_is_no_fault_and_can_be_repeated(cluster):
     assert status()[1] == []
     assert balsadm("member", "remove", "m3", "--yes", "--command-timeout=60s").code == 0
     assert balsadm("member", "remove", "m33", "--yes", "--command-timeout=60s").code == 2
+
+
+def test_a_write_that_force_new_cluster_discards_on_the_only_member_is_announced(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, size=1) as cluster:
+        (host,) = cluster.hosts
+
+        def crash_and_start(flag):
+            host.kill()
+            host.flags = [flag]
+            host.write_script(cluster.initial)
+            host.start()
+            cluster.wait()
+
+        cluster.put("first", "kept")
+        crash_and_start("--backend-batch-interval=1h")
+        cluster.put("last", "kept")  # only a later entry would store that it is committed
+        crash_and_start("--force-new-cluster")
+
+        is_lost = balsadm("get", "last").out != "kept\n"
+        assert ("has discarded 1 write" in balsadm("recover", "--dry-run").error) == is_lost

@@ -7,9 +7,9 @@ import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
-from balsad.balsadm.survey.copies.choices import declined_until
+from balsad.balsadm.survey.copies.choices import declined_until, is_exported
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
-from balsad.balsadm.survey.copies.reading import is_from_repair, worth_reading
+from balsad.balsadm.survey.copies.reading import is_from_repair, is_placed_by_repair, worth_reading
 from balsad.balsadm.survey.copies.relations import (
     CopyEvidence,
     CurrentData,
@@ -60,9 +60,24 @@ def test_the_side_that_has_started_empty_is_advised_last(began_at, revision, fir
 def test_a_raised_revision_explains_an_old_directory_only_after_a_repair_by_balsadm():
     raised, directory = replace(CURRENT, revision=REVISIONS_AHEAD + 20), replace(OLD, kind=CopyKind.DIRECTORY)
 
-    assert is_declined(OLD, raised)
     assert not is_declined(directory, raised)
+    assert not is_declined(directory, replace(raised, now=1e8, is_exported=True))
     assert is_declined(directory, replace(raised, is_rebuilt=True))
+
+
+@pytest.mark.parametrize("reason", [{"is_rebuilt": True}, {"is_exported": True}, {"now": 1e8}, {"began_at": 0}])
+def test_a_raised_revision_explains_a_newer_snapshot_unless_it_was_recently_raised_by_hand(reason):
+    raised = replace(CURRENT, revision=REVISIONS_AHEAD + 20)
+
+    assert not is_declined(OLD, raised)
+    assert is_declined(OLD, replace(raised, **reason))
+
+
+def test_an_earlier_repair_does_not_account_for_data_that_was_created_after_it():
+    moved = (StoredFile("/data/member.20261218-151200_042a1b2c", 1000, 0),)
+
+    assert is_placed_by_repair(HostListing(began_at=1000, moved=moved))
+    assert not is_placed_by_repair(HostListing(began_at=1001, moved=moved))
 
 
 def test_an_entry_above_the_commit_index_counts_only_if_a_quorum_has_it():
@@ -106,3 +121,13 @@ def test_a_stored_choice_holds_until_the_cluster_is_emptied_or_restored(tmp_path
     assert declined_until(current, began_at=2000) == 1000
     assert declined_until(current, began_at=2600) == 0
     assert declined_until(replace(current, revision=40), began_at=2000) == 0
+
+
+def test_a_stored_export_accounts_only_for_the_restore_that_follows_it(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
+    (tmp_path / "choices").mkdir()
+    (tmp_path / "choices/exported.json").write_text('{"format": 1, "at": 2500.5, "revision": 1000000041}')
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=REVISIONS_AHEAD + 50)
+
+    assert [is_exported(current, began_at) for began_at in (2499, 2500, 1e6)] == [False, True, False]
+    assert not is_exported(replace(current, revision=2 * REVISIONS_AHEAD), 2500)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from contextlib import closing
+from contextlib import closing, suppress
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -20,6 +20,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
 from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
 from balsad.balsadm.output.progress import stage
+from balsad.balsadm.survey.copies.choices import record_export
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
@@ -136,6 +137,8 @@ def _to_file(context: Context, source: OpenedSource) -> None:
     revision = export_snapshot(
         source.path, source.name, target, known_revision(context, named_cluster(context), source)
     )
+    with suppress(Problem, OSError):  # without the record, `recover` asks once which data to keep
+        record_export(revision)
     context.output.result.update(path=target, revision=revision)
     context.output.say("restore.to-file", path=target, source=revision_of(source.path), revision=revision)
 

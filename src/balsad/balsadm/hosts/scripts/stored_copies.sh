@@ -43,6 +43,7 @@ files_below() {
 list_copies() {
     {
         stat -L -c 'began %W 0 %n' "${2:-$1/member/wal}"
+        stat -c 'moved %Z 0 %n' "$1"/member.[0-9]*_*
         stat -L -c 'job %Y 0 %n' /etc/systemd/system/*.wants/balsad-guard* /etc/systemd/system/*.wants/balsad-backup*
         above=${1%/*} base=${1##*/}
         for path in "$1"/* "$1"/*/member "$above"/member* "$above/$base"?* "$above"/*/member "$above"?*/"$base"/member \

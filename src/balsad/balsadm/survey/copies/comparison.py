@@ -30,7 +30,7 @@ from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.conditions import Answers, Condition
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.backups import BackupCopy, downloaded, relate_timeline, stored_timelines
-from balsad.balsadm.survey.copies.choices import declined_until
+from balsad.balsadm.survey.copies.choices import declined_until, is_exported
 from balsad.balsadm.survey.copies.leads import follow_leads, initial_members, peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation, ranked
 from balsad.balsadm.survey.copies.reading import ReadCopy
@@ -73,7 +73,8 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> 
             search.read_other_copies(scratch)
             copies = _Comparison(search).run(reads_backups=facts.has_quorum and search.has_backups)
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
-    return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
+    by_hand = frozenset(name for name, listing in search.listings.items() if not reading.is_placed_by_repair(listing))
+    return replace(search.facts, copies=tuple(copies), are_copies_read=True, placed_by_hand=by_hand, unread=unread)
 
 
 class _CopySearch:
@@ -89,6 +90,7 @@ class _CopySearch:
         self.found: list[ReadCopy] = []
         self.listings: dict[str, HostListing] = {}
         self.unread: list[Unread] = []
+        self.has_leads = False
         self.has_backups = has_backups(sources)
         servers = filter(None, (installation.server for installation in self.installations.values()))
         self.peers = {address(url) for member in facts.members for url in member.peer_urls}
@@ -143,15 +145,16 @@ class _CopySearch:
         packed = [(host, file) for own in files.values() for kind, host, file in own.values() if _is_packed(kind, file)]
         self._read_packed(sorted(packed, key=lambda pair: -pair[1].written_at), scratch)
 
-    def began_at(self, names: Sequence[str]) -> float:
-        """When the oldest data of these members was created; 0 if that is unknown."""
-        return min((listing.began_at for name, listing in self.listings.items() if name in names), default=0.0)
+    def oldest(self, names: Sequence[str]) -> HostListing:
+        """Of the member whose data was created first; empty if none of their hosts was searched."""
+        listings = (listing for name, listing in sorted(self.listings.items()) if name in names)
+        return min(listings, key=lambda listing: listing.began_at, default=HostListing())
 
     def _read_packed(self, files: Sequence[tuple[MemberHost, StoredFile]], scratch: ExitStack) -> None:
         """Each needs a transfer, so only the newest are opened whose time suggests writes that the members lack."""
         intact = (read.copy for read in self.found if read.copy.kind is CopyKind.MEMBER and not read.copy.is_damaged)
         last_write = max((copy.written_at for copy in intact), default=0.0)
-        began_at = self.began_at(names_of(self.case.having(Condition.SERVING) or self.case.having(*INTACT)))
+        began_at = self.oldest(names_of(self.case.having(Condition.SERVING) or self.case.having(*INTACT))).began_at
         opened = 0
         for host, file in files:
             is_newer = needs_new_cluster(self.case) and file.written_at >= last_write
@@ -188,7 +191,9 @@ class _CopySearch:
         leads += [lead for record in self.session.recorded[-3:] for lead in record.members]
         if (here := self.facts.removed_here) is not None:
             leads.append(here)
-        servers = list(filter(None, on_all(follow_leads(self.session, self.facts, leads), self._read_lead)))
+        unlisted = follow_leads(self.session, self.facts, leads)
+        self.has_leads = bool(unlisted)
+        servers = list(filter(None, on_all(unlisted, self._read_lead)))
         installed = tuple(KnownMember(name=item.name, peer_urls=item.host.peer_urls) for item in servers)
         self.facts = replace(self.facts, installed=installed)
         running = [url for item in servers if item.running is not None for url in item.running.endpoints[:1]]
@@ -261,9 +266,9 @@ class _Comparison:
         return [own, *(replace(copy, is_declined=is_declined(copy, current)) for copy in related)]
 
     def _record_discarded(self) -> None:
-        """The log of a serving member is transferred for that only if servers have left its cluster."""
+        """The log of a serving member is transferred for that only if it is alone, or servers have left its cluster."""
         logs = [read.position for read in self.found]
-        if self.facts.installed and self._current_log is not None:
+        if (self.search.has_leads or len(self.facts.members) == 1) and self._current_log is not None:
             logs.append(self._current_log)
         counts = {log.name: count for log in logs if (count := count_discarded(log, logs))}
         self.search.facts = replace(self.search.facts, discarded_writes=counts)
@@ -283,14 +288,14 @@ class _Comparison:
         return replace(copy, revision=cluster.settled(revision), relation=Relation.CURRENT)
 
     def _current_data(self, own: DataCopy) -> CurrentData:
-        listings = self.search.listings
-        began_at = self.search.began_at([own.name, *names_of(self.search.case.having(Condition.SERVING))])
+        oldest = self.search.oldest([own.name, *names_of(self.search.case.having(Condition.SERVING))])
         return CurrentData(
             revision=own.revision,
             now=self.facts.now,
-            began_at=began_at,
-            is_rebuilt=any(reading.is_from_repair(file) for found in listings.values() for file in found.directories),
-            declined_until=declined_until(own, began_at),
+            began_at=oldest.began_at,
+            is_rebuilt=reading.is_placed_by_repair(oldest),
+            is_exported=is_exported(own, oldest.began_at),
+            declined_until=declined_until(own, oldest.began_at),
         )
 
     def _relate(self, read: ReadCopy, current: CurrentData) -> Relation:
@@ -305,7 +310,7 @@ class _Comparison:
             samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
         is_forgotten &= Match.SAME not in samples
         evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
-        evidence = replace(evidence, began_at=self.search.began_at([read.host.name]))
+        evidence = replace(evidence, began_at=self.search.oldest([read.host.name]).began_at)
         relation = relate(read.copy, evidence, current)
         if relation is not Relation.CONTAINED:
             return relation

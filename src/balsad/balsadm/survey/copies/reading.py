@@ -98,6 +98,11 @@ def is_from_repair(directory: StoredFile) -> bool:
     return bool(_MOVED_BY_REPAIR.search(directory.path))
 
 
+def is_placed_by_repair(listing: HostListing) -> bool:
+    """Whether balsadm has installed the member's data. It writes the new data before it moves the old aside."""
+    return any(is_from_repair(old) and old.written_at >= listing.began_at for old in listing.moved)
+
+
 def worth_reading(listing: HostListing) -> list[StoredFile]:
     """The newest snapshots, and the last before the member began: a job goes on saving an emptied cluster."""
     earlier = [file for file in listing.snapshots if file.written_at <= listing.began_at]

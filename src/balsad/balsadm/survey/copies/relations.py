@@ -38,7 +38,9 @@ class CurrentData:
     began_at: float = 0.0
     """When its oldest member was created or restored; 0 if that is unknown."""
     is_rebuilt: bool = False
-    """Whether its hosts have data that balsadm has moved aside."""
+    """Whether balsadm has installed the data of that member."""
+    is_exported: bool = False
+    """Whether it was restored from a file that `restore --to-file` had written."""
     declined_until: float = 0.0
     """The operator has preferred it to the files and backups that were written up to this time."""
 
@@ -94,9 +96,10 @@ def predates_new_data(written_at: float, began_at: float, now: float) -> bool:
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
-    """A rebuild raises the revision. So can a restore by hand, which does not say what the old directories had."""
+    """A rebuild raises the revision. So can a restore by hand, which does not say what it has lost."""
     is_older = copy.revision // REVISIONS_AHEAD < current.revision // REVISIONS_AHEAD
-    if is_older and (current.is_rebuilt or copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP)):
+    is_settled = current.is_exported or not predates_new_data(copy.written_at, current.began_at, current.now)
+    if is_older and (current.is_rebuilt or (is_settled and copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP))):
         return True
     return copy.kind not in (CopyKind.MEMBER, CopyKind.UNLISTED) and 0 < copy.written_at <= current.declined_until
 

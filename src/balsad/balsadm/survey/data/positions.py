@@ -324,6 +324,7 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
     requests: dict[int, tuple[_Write, int]] = {}  # by index, with the checksum
     discarded: dict[int, int] = {}
     end = 0
+    was_always_alone = len(db.stored.members) == 1 and not db.stored.removed  # so no other leader has replaced entries
 
     def abridge(entry: Entry) -> Entry:
         """A log may have gigabytes of values."""
@@ -331,7 +332,7 @@ def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition
         for index in range(entry.index, end + 1):
             write, checksum = requests.pop(index, (_Write(), 0))
             # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
-            if write.operation and entry.type != EntryType.NORMAL:
+            if write.operation and (entry.type != EntryType.NORMAL or was_always_alone):
                 discarded[index] = checksum
         end = entry.index
         if entry.index <= start.index or entry.type != EntryType.NORMAL or not entry.data:

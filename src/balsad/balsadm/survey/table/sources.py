@@ -84,10 +84,17 @@ def _is_preferred(facts: Facts, own: Sequence[MemberFacts], ours: DataCopy, thei
     if any(rival.is_member for rival in facts.rivals):
         return False
     is_recorded = bool(facts.rivals) and any(facts.recorded_id == member.cluster_id != "" for member in own)
-    if theirs.kind is CopyKind.DIRECTORY:  # the revisions that a restore by hand has skipped are no writes
-        bumps = max(0, ours.revision // REVISIONS_AHEAD - theirs.revision // REVISIONS_AHEAD)
-        ours = replace(ours, missing_revisions=bumps * REVISIONS_AHEAD)
+    if ours.revision > theirs.revision and facts.placed_by_hand.intersection(names_of(own)):
+        ours = _without_bump(ours, theirs)
+    elif theirs.revision > ours.revision and theirs.name in facts.placed_by_hand:
+        theirs = _without_bump(theirs, ours)
     return is_recorded or ranked([ours, theirs])[0] is ours
+
+
+def _without_bump(higher: DataCopy, lower: DataCopy) -> DataCopy:
+    """The revisions that a restore by hand has skipped are no writes."""
+    skipped = round((higher.revision - lower.revision) / REVISIONS_AHEAD) * REVISIONS_AHEAD
+    return replace(higher, missing_revisions=higher.missing_revisions + skipped)
 
 
 def _competing(case: Case) -> list[DataCopy]:
