@@ -212,6 +212,33 @@ def forced_on_a_stale_member(stage):
 
 
 @scene(size=3)
+def forced_apart(stage):
+    """Neither the settings nor the files of the member with more writes name the one that serves."""
+    stale, holder, lost = stage.hosts
+    stale.stop()
+    stage.write("late")
+    lost.erase_data()
+    holder.stop()
+    alone = f"ETCD_INITIAL_CLUSTER=m2={holder.peer_url}"
+    holder.write(holder.settings_path, f"{holder.read(holder.settings_path)}\n{alone}\n")
+    holder.start(ETCD_FORCE_NEW_CLUSTER="true")
+    stage.write("later")
+    holder.stop()
+    stale.start(ETCD_FORCE_NEW_CLUSTER="true")
+    stage.write("new", 1)
+    assert stage.stops_at("two-histories", 3) == "recover --from m2"
+
+
+@scene()
+def wal_dir_without_the_log(stage):
+    """A salvage would do without the log."""
+    (host,) = stage.hosts
+    host.stop()
+    host.write(host.settings_path, f"{host.read(host.settings_path)}\nETCD_WAL_DIR=/srv/wal\n")
+    assert f"{MEMBER}/wal" in stage.stops_at("blocked", 3)
+
+
+@scene(size=3)
 def restored_apart(stage):
     """Without --initial-cluster, the hosts become three clusters with the same IDs."""
     saved = stage.oracle.snapshot()

@@ -28,7 +28,7 @@ _LOGIN_S: Final = 3.0
 _RANGE: Final = "/etcdserverpb.KV/Range"
 _ALARM: Final = re.compile(r"(?:memberID:\s*(\d+)\s+)?alarm:\s*(\w+)")
 _NO_LEADER: Final = "etcdserver: no leader"
-_LEARNER: Final = "etcdserver: rpc not supported for learner"
+LEARNER_REFUSAL: Final = "etcdserver: rpc not supported for learner"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
             status = await single.maintenance.status(timeout=timeout_s)
         except RequestError as error:
             # Renewing a token at a member that is cut off fails with these errors, over an intact connection.
-            is_rejected = error.text in (_LEARNER, _NO_LEADER)
+            is_rejected = error.text in (LEARNER_REFUSAL, _NO_LEADER)
             is_broken = not is_rejected and (error.code == Code.UNAVAILABLE or error.__cause__ is not None)
             contact = Contact.FAILED if is_broken else Contact.CONNECTED
             probe = replace(probe, contact=contact, is_denied=not is_passing(error))
@@ -111,7 +111,7 @@ async def read_linearizably(client: Client, timeout_s: float) -> Read:
         except RequestError as error:
             if error.text == _NO_LEADER:
                 return Read.NO_LEADER
-            if error.text == _LEARNER:
+            if error.text == LEARNER_REFUSAL:
                 return Read.NOT_TRIED
             if _follows_quorum_check(error):
                 return Read.SERVED

@@ -59,7 +59,7 @@ def _is_forced(settings: Mapping[str, str]) -> bool:
 
 
 def require_intact_files(member: Installation) -> None:
-    """Raises Problem if a running member's db file or log was deleted. It serves until it is stopped."""
+    """Raises Problem if a running member's db file or log was deleted or replaced. It serves until it is stopped."""
     if member.running is None:
         return
     host = member.host

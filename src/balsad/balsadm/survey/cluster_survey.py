@@ -23,6 +23,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, probe_members
+from balsad.balsadm.cluster.probing import LEARNER_REFUSAL
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.cluster.zombies import find_zombies
@@ -123,7 +124,7 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
     if is_serving and len(members) > 2 and _open_repair(sources) is None:  # no fault, so no host is worth a password
         depth = replace(depth, may_prompt=False)
     with visiting_hosts(depth) as renew_deadline:
-        if failure is not None and failure.id in _NO_MEMBER_LIST:
+        if failure is not None and (failure.id in _NO_MEMBER_LIST or failure.facts.get("reason") == LEARNER_REFUSAL):
             members, failure = _probe_known(sources, find_members(sources, depth), failure)
         facts = _facts_of(sources, members, depth)
         renew_deadline()

@@ -89,7 +89,7 @@ def _condition_on_host(member: MemberFacts) -> Condition:
     match host.access:
         case HostAccess.EXAMINED if host.is_pod and host.data is DataState.UNKNOWN:
             return Condition.UNEXAMINED
-        case HostAccess.EXAMINED if host.is_running:
+        case HostAccess.EXAMINED if host.is_running and not host.lacks_log:
             return Condition.HUNG if is_hung else Condition.NOT_LISTENING
         case HostAccess.EXAMINED:
             return Condition.STOPPED if host.data is DataState.PRESENT else Condition.WITHOUT_DATA

@@ -204,14 +204,18 @@ class HostExaminer:
             with suppress(Problem):
                 found = self._read_files(evidence, member, host)
                 is_foreign = found.data is DataState.OUTDATED  # files that are being written may only seem damaged
-                evidence = found if is_foreign else replace(evidence, revision=found.revision, log_end=found.log_end)
-                evidence = replace(evidence, position=found.position)
+                # Without its WAL, it waits to join as a new member.
+                if is_foreign or (found.lacks_log and found.revision > 1 and not member.health.is_running):
+                    evidence = found
+                evidence = replace(evidence, revision=found.revision, log_end=found.log_end, position=found.position)
         if host.pod:  # its settings and its network are Kubernetes' matter
             return evidence
         is_repairable = evidence.data in (DataState.DAMAGED, DataState.OUTDATED)  # moving it aside may free the disk
         obstacle = None if is_repairable else obstacles.full_disk(host, is_logged=message == "disk-full")
         if installation.service is not None:  # the distribution writes the settings at each start
             return replace(evidence, obstacle=obstacle)
+        if obstacle is None and evidence.lacks_log and not self.has_quorum:
+            obstacle = obstacles.log_elsewhere(host)
         if obstacle is None and not evidence.is_running:
             if addresses := self._lost_address(installation):
                 if any(hostname_of(url) in addresses for url in member.peer_urls):  # the host has not moved

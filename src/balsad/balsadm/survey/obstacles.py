@@ -197,6 +197,15 @@ def data_nearby(host: MemberHost) -> str:
     return "".join(nonempty_directories(machine_of(host), logs)[:1]).removesuffix("/member/wal")
 
 
+def log_elsewhere(host: MemberHost) -> Obstacle | None:
+    """Of a member without a WAL: its `wal-dir` may have been set without moving the files."""
+    default = f"{host.data_dir}/member/wal"
+    if host.wal_dir.rstrip("/") in ("", default) or not nonempty_directories(machine_of(host), [default]):
+        return None
+    command = host.command_from_here(command_line("ls", "-l", default))
+    return Obstacle(id="log-elsewhere", command=command, facts={"path": host.wal_dir, "other": default})
+
+
 def data_without_settings(member: MemberFacts, host: MemberHost) -> Obstacle | None:
     """On a host where no server has the member's settings. Raises Problem."""
     for path in usual_data_dirs(machine_of(host)):

@@ -198,7 +198,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         TableRule(
             members.deleted_files,
             (Id.FILES_DELETED, Id.ONLY_LOG_DELETED),
-            "The log or the database of a serving member was deleted",
+            "The log or the database of a serving member was deleted or replaced",
             "`recover member`, `recover space --keep all`, or a snapshot and its restore",
         ),
         TableRule(

@@ -1,4 +1,4 @@
-# shellcheck shell=sh disable=SC2010
+# shellcheck shell=sh disable=SC2010,SC2012,SC3013
 # What a running member has open.
 
 probe_sockets() {
@@ -6,9 +6,21 @@ probe_sockets() {
     section tcp; grep -h ' 0A ' "/proc/$1/net/tcp" "/proc/$1/net/tcp6"
 }
 
+# PID WAL. Whether the process has segments open, and none is in the directory, as after a restore without a stop.
+is_log_replaced() {
+    is_replaced=false
+    for fd in $(ls -ln "/proc/$1/fd" 2> /dev/null | sed -n 's/.* \([0-9]*\) -> .*-[0-9a-f]*\.wal.*/\1/p'); do
+        for segment in "$2"/*.wal; do
+            if [ "/proc/$1/fd/$fd" -ef "$segment" ]; then return 1; fi
+        done
+        case $(readlink "/proc/$1/fd/$fd") in *.wal*) is_replaced=true ;; esac  # unless it was closed meanwhile
+    done
+    $is_replaced
+}
+
 # PID DB WAL. After a defragmentation or a snapshot, the previous db file may still be open beside the current one.
 deleted_files() {
     open=$(ls -ln "/proc/$1/fd" 2> /dev/null | grep -o '/member/snap/db.*' | sort -u)
-    if ! ls "$3"/*.wal > /dev/null 2>&1; then echo wal
+    if ! ls "$3"/*.wal > /dev/null 2>&1 || is_log_replaced "$1" "$3"; then echo wal
     elif [ ! -f "$2" ] || [ "$open" = '/member/snap/db (deleted)' ]; then echo db; fi
 }

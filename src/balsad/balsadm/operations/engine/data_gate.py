@@ -175,7 +175,7 @@ class DataGate:
         if any(are_placed):
             unexamined = self._announced.unexamined
         elif not kept.is_complete(positions):
-            unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(positions)]
+            unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(kept.witnesses(positions))]
         uncompared = [name for name in self._announced.uncompared if name not in names]
         uncompared += [
             log.name for log in positions if kept.history(log) is Match.UNKNOWN and log.name not in unexamined

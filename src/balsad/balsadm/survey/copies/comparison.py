@@ -130,6 +130,10 @@ class _CopySearch:
         names.update(() if self.facts.has_quorum else names_of(self.case.having(*INTACT)))
         unread = [member for member in self.facts.members if member.name in names and member.host.position is None]
         on_all([member for member in unread if member.name in self.hosts], self.read_member)
+        for member in self.case.having(Condition.SERVING):
+            problem = self.installations[member.name].problem if member.name in self.installations else None
+            if problem is not None and problem.id == "data-dir-differs":  # its next start would use other data
+                self.skip(member.name, member.host.reason)
         hosts = [*self.hosts.values(), *self._read_leads()]
         on_all(hosts, self._list)
         in_use = {(host.ssh, f"{host.data_dir}/member") for host in hosts}
@@ -196,6 +200,7 @@ class _CopySearch:
         servers = list(filter(None, on_all(unlisted, self._read_lead)))
         installed = tuple(KnownMember(name=item.name, peer_urls=item.host.peer_urls) for item in servers)
         self.facts = replace(self.facts, installed=installed)
+        self.peers |= peer_addresses(installed)
         running = [url for item in servers if item.running is not None for url in item.running.endpoints[:1]]
         if running and self.facts.responding:
             self.facts = with_rivals(self.facts, self.session, asks_former=True, related=running)
@@ -214,7 +219,11 @@ class _CopySearch:
             if any((own.ssh, own.data_dir) == (host.ssh, host.data_dir) for own in self.hosts.values()):
                 return None
             (position,) = read_positions([host])
-            if self.peers.isdisjoint(peer_addresses([*position.members, *initial_members(lead)])):
+            # Two members that were forced apart list none of each other's peers, but keep the cluster ID.
+            has_our_id = any(member.cluster_id == f"{position.cluster_id:x}" for member in self.facts.members)
+            if not has_our_id and self.peers.isdisjoint(peer_addresses([*position.members, *initial_members(lead)])):
+                if position.has_writes:
+                    self.skip(f"{host.name} ({host.place})", self.sources.output.text("copy.foreign"))
                 return None
             read = reading.of_server(CopyKind.UNLISTED, host, position)
             copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)

@@ -93,6 +93,10 @@ class Kept(ABC):
     def can_compare(self, position: DataPosition) -> bool:
         return position.has_log
 
+    def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
+        """Those that can show whose writes are missing."""
+        return positions
+
     def covers_only_keys(self, position: DataPosition) -> bool:
         """Whether `lacks` may omit changes to users, roles and leases."""
         return False
@@ -154,6 +158,9 @@ class KeptLog(Kept):
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         return _covers_newest([self.source, *filter(self._is_related, positions)])
+
+    def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
+        return [log for log in positions if not log.has_log or self._is_related(log)] or positions
 
     def _is_related(self, position: DataPosition) -> bool:
         return position.has_log and self.history(position) is not Match.DIFFERENT

@@ -185,7 +185,8 @@ def unstarted_voters(case: Case) -> Iterator[Situation]:
         situation = offered(
             RecoverQuorum(gone=_unreached(unstarted)), SituationId.UNSTARTED_VOTERS, *names_of(unstarted)
         )
-        yield replace(situation, facts={"urls": ", ".join(url for member in unstarted for url in member.peer_urls)})
+        urls = ", ".join(url for member in unstarted for url in member.peer_urls)
+        yield replace(situation, otherwise=RECOVER, facts={"urls": urls})
 
 
 def _unreached(unstarted: Sequence[MemberFacts]) -> tuple[str, ...]:
