@@ -83,3 +83,16 @@ def test_members_without_an_endpoint_are_discovered(tmp_path: Path, monkeypatch:
         assert done.code == 0, done.out + done.error + cluster.logs()
         assert "balsadm recover member m1" in done.out
         cluster.put("key", "taken")
+
+
+@pytest.mark.long
+def test_a_running_member_is_replaced_although_it_is_the_only_endpoint(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as cluster:
+        urls = json.dumps([host.client_url for host in cluster.hosts])
+        cluster.config.write_text(cluster.config.read_text().replace(urls, json.dumps([cluster[0].client_url])))
+        cluster.put("key", "value")
+
+        done = balsadm("recover", "member", "m1", "--yes")
+
+        assert done.code == 0, done.out + done.error
+        assert balsadm("get", "key").out == "value\n"

@@ -317,7 +317,7 @@ class Runner:
             progress.begin(number, self._describe(step))
             cluster_lock.require_held()
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
-                pass_gate(step.disrupts)
+                _keep_contact(operation.cluster, pass_gate(step.disrupts), step.disrupts)
             operation.cluster.disconnect()
 
         operation.runtime = Runtime(
@@ -477,6 +477,14 @@ def kind_of(journal: Journal) -> type[Operation[Any]]:
         raise UnreadablePlanError(journal)
     kind: type[Operation[Any]] = resolve_name(name)
     return kind
+
+
+def _keep_contact(cluster: ClusterClient, members: Sequence[MemberStatus], disruption: Disruption) -> None:
+    """The member that is about to stop may be the only endpoint, as on its own host."""
+    voters = (member for member in members if gate.is_in_quorum(member) and not member.member.isLearner)
+    others = [member.endpoint for member in voters if member.is_alive and member.name != disruption.name]
+    if set(others).isdisjoint(cluster.client.endpoints):
+        cluster.follow([*cluster.client.endpoints, *others])
 
 
 def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline) -> bool:
