@@ -91,6 +91,8 @@ class _CopySearch:
         self.listings: dict[str, HostListing] = {}
         self.unread: list[Unread] = []
         self.has_leads = False
+        self.cluster_ids = {member.cluster_id for member in facts.members}
+        self.cluster_ids |= {f"{log.cluster_id:x}" for member in facts.members if (log := member.host.position)}
         self.has_backups = has_backups(sources)
         servers = filter(None, (installation.server for installation in self.installations.values()))
         self.peers = {address(url) for member in facts.members for url in member.peer_urls}
@@ -220,7 +222,7 @@ class _CopySearch:
                 return None
             (position,) = read_positions([host])
             # Two members that were forced apart list none of each other's peers, but keep the cluster ID.
-            has_our_id = any(member.cluster_id == f"{position.cluster_id:x}" for member in self.facts.members)
+            has_our_id = bool(position.cluster_id) and f"{position.cluster_id:x}" in self.cluster_ids
             if not has_our_id and self.peers.isdisjoint(peer_addresses([*position.members, *initial_members(lead)])):
                 if position.has_writes:
                     self.skip(f"{host.name} ({host.place})", self.sources.output.text("copy.foreign"))

@@ -268,6 +268,9 @@ def _sources(case: Case) -> list[DataCopy]:
     damaged = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.DAMAGED]
     damaged = [copy for copy in damaged if not copy.is_unusable]
     others = [copy for copy in facts.copies if copy.kind not in (CopyKind.MEMBER, CopyKind.BACKUP)]
+    if not (intact or damaged):  # the files of a member that its peers have rejected may be all that is left
+        outdated = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.OUTDATED]
+        others += [replace(copy, kind=CopyKind.UNLISTED) for copy in outdated if copy.revision > 1]
     others = [copy for copy in others if not copy.is_declined]
     if facts.backup_health is not None and facts.restorable_revision:
         health = facts.backup_health
