@@ -103,6 +103,28 @@ def survey(*states, **fields):
     return Facts(now=1000.0, state=state, members=tuple(members), **fields)
 
 
+def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():
+    situation = situations(survey("empty", "empty", "foreign"))[0]
+
+    assert (situation.command, situation.action) == ("balsadm recover --from m3", None)
+
+
+def test_a_member_that_runs_without_its_log_does_not_count_for_a_quorum():
+    host = replace(STATES["damaged"][1], is_running=True, lacks_log=True)
+
+    assert situations(with_last(survey("hung"), host=host))[0].id is SituationId.ONLY_DAMAGED_DATA
+
+
+@pytest.mark.parametrize(
+    ("by_hand", "first"), [({"m3"}, "balsadm recover member m3"), ((), "balsadm recover --from m3")]
+)
+def test_revisions_that_a_restore_by_hand_has_skipped_are_no_writes(by_hand, first):
+    restored = copy(CopyKind.MEMBER, "m3", 10**9 + 20)
+    facts = survey("up", "up", "stopped", copies=(restored,), placed_by_hand=frozenset(by_hand))
+
+    assert situations(facts)[0].command == first
+
+
 def test_a_wrong_setting_is_no_reason_to_replace_data():
     assert situations(survey("up", "up", "failed"))[0].otherwise == "balsadm recover member m3"
     assert situations(survey("up", "up", "misconfigured"))[0].otherwise == ""
