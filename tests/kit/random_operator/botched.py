@@ -191,7 +191,9 @@ class BotchedRepair:
             has_chosen |= "--from" in line or (line != RECOVER and states_loss)
             if result.code:
                 facts = replace(self.operator.facts, snapshot=str(self.snapshot))
-                todo = [item for item in (*advice.read(result, facts), *todo) if item not in done]
+                steps = result.output.get("result", {}).get("steps", ())
+                finished = [step["command"] for step in steps if step["code"] == 0]  # printed, but as a report
+                todo = [item for item in (*advice.read(result, facts), *todo) if item not in (*done, *finished)]
             elif "--dry-run" in arguments:
                 todo = [line.replace(" --dry-run", "")]
             elif line != RECOVER:
