@@ -122,6 +122,11 @@ class _Search:
             self.configured = configured_members(self.session)
             while self._visit_next():
                 pass
+        elif not (self._newest().members or self.record.members) and (here := connection.detected):
+            if not here.stored_members:  # it may be in a crash loop on an empty directory
+                self.endpoints += here.initial_endpoints
+                while self._visit_next():
+                    pass
         listed = self._newest()
         members = tuple(self._with_record(listed, self._named(listed)))
         if not members and (stored := self._stored_here()):
