@@ -273,9 +273,11 @@ def restored_with_a_bump(stage):
     assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{MEMBER}.old"
     shutil.rmtree(host.path(f"{MEMBER}.old"))
     assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{SNAPSHOT}"
+    assert "copy.skipped" in stage.messages, "the replaced data is gone"
     host.erase_data()
     stage.run(f"restore {host.path('/opt/saved.db')} --yes")
     stage.recover(steps=[])
+    assert "copy.skipped" not in stage.messages
 
 
 @scene()

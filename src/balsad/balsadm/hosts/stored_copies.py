@@ -20,7 +20,7 @@ from balsad.balsadm.output.progress import stage
 
 _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
-_LINE: Final = re.compile(r"^(began|directory|file|job|moved) (\d+) (\d+) (/.*)$", re.MULTILINE)
+_LINE: Final = re.compile(r"^(began|directory|file|job|moved|restored) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
     r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$|/db[^/]*$"
 )
@@ -51,6 +51,8 @@ class HostListing:
     """Whether a unit of balsadm's guard or scheduled backup is enabled."""
     moved: tuple[StoredFile, ...] = ()
     """What may be data that a repair has moved aside, with the time of that move. It may be empty."""
+    is_restored: bool = False
+    """Whether the member's data still shows that it was made from a snapshot."""
 
 
 def list_copies(host: MemberHost) -> HostListing:
@@ -59,9 +61,14 @@ def list_copies(host: MemberHost) -> HostListing:
     found: dict[str, list[StoredFile]] = defaultdict(list)
     for kind, time, size, path in sorted(lines, key=lambda line: (int(line[1]), line[3]), reverse=True):
         found[kind].append(StoredFile(path.removesuffix("/snap/db"), float(time), int(size)))
-    began_at = max((log.written_at for log in found["began"]), default=0.0)
-    snapshots = tuple(filter(_may_be_snapshot, found["file"]))
-    return HostListing(began_at, tuple(found["directory"]), snapshots, bool(found["job"]), tuple(found["moved"]))
+    return HostListing(
+        began_at=max((log.written_at for log in found["began"]), default=0.0),
+        directories=tuple(found["directory"]),
+        snapshots=tuple(filter(_may_be_snapshot, found["file"])),
+        has_backup_job=bool(found["job"]),
+        moved=tuple(found["moved"]),
+        is_restored=bool(found["restored"]),
+    )
 
 
 def _may_be_snapshot(file: StoredFile) -> bool:

@@ -43,6 +43,8 @@ files_below() {
 list_copies() {
     {
         stat -L -c 'began %W 0 %n' "${2:-$1/member/wal}"
+        # The first election begins term 2, so only a restore writes a raft snapshot of term 1.
+        stat -c 'restored %Y 0 %n' "$1"/member/snap/0000000000000001-*.snap
         stat -c 'moved %Z 0 %n' "$1"/member.[0-9]*_*
         stat -L -c 'job %Y 0 %n' /etc/systemd/system/*.wants/balsad-guard* /etc/systemd/system/*.wants/balsad-backup*
         above=${1%/*} base=${1##*/}

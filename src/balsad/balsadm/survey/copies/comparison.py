@@ -40,6 +40,7 @@ from balsad.balsadm.survey.copies.relations import (
     count_discarded,
     is_declined,
     lacks_entries,
+    lacks_replaced_data,
     may_be_rolled_back,
     predates_new_data,
     relate,
@@ -265,9 +266,14 @@ class _Comparison:
         if reads_backups:
             with suppress(Problem):  # the checks of the backups report it
                 timelines = list(stored_timelines(self.search.sources.backups, self.facts))
-        if not (self.found or timelines) or (own := self._current_copy()) is None:
+        listings = self.search.listings.values()
+        is_restored = any(own.is_restored and not reading.is_placed_by_repair(own) for own in listings)
+        if not (self.found or timelines or is_restored) or (own := self._current_copy()) is None:
             return list(map(self._measured, self.found))
         current = self._current_data(own)
+        if self.serving is not None and lacks_replaced_data([read.copy for read in self.found], current):
+            text = self.search.sources.output.text
+            self.search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
         others = [read for read in self.found if read is not self.newest]
         copies = [replace(self._measured(read), relation=self._relate(read, current)) for read in others]
         copies += [replace(backup.copy, relation=self._relate_backup(backup, current)) for backup in timelines]
@@ -304,6 +310,7 @@ class _Comparison:
             revision=own.revision,
             now=self.facts.now,
             began_at=oldest.began_at,
+            is_restored=oldest.is_restored,
             is_rebuilt=reading.is_placed_by_repair(oldest),
             is_exported=is_exported(own, oldest.began_at),
             declined_until=declined_until(own, oldest.began_at),

@@ -37,6 +37,7 @@ class CurrentData:
     now: float
     began_at: float = 0.0
     """When its oldest member was created or restored; 0 if that is unknown."""
+    is_restored: bool = False
     is_rebuilt: bool = False
     """Whether balsadm has installed the data of that member."""
     is_exported: bool = False
@@ -93,6 +94,15 @@ def may_be_rolled_back(copy: DataCopy, current: CurrentData) -> bool:
 
 def predates_new_data(written_at: float, began_at: float, now: float) -> bool:
     return 0 < int(written_at) <= began_at and now - began_at < _ESTABLISHED_S
+
+
+def lacks_replaced_data(copies: Sequence[DataCopy], current: CurrentData) -> bool:
+    """Whether a recent restore by hand has replaced data that was not found, so that its loss cannot be seen."""
+    if not current.is_restored or current.is_rebuilt or current.is_exported or current.declined_until:
+        return False
+    files = (copy for copy in copies if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP))
+    is_found = any(predates_new_data(copy.written_at, current.began_at, current.now) for copy in files)
+    return not is_found and current.now - current.began_at < _ESTABLISHED_S
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:

@@ -84,6 +84,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.backups-unknown": "only the cluster file there names their target, so run this command there too, as root",
     "copy.backups-of": "the backups that balsadm takes on {host}",
     "copy.packed": "it is compressed; unpack it there to have it compared",
+    "copy.replaced": "the data that a recent restore by hand has replaced",
+    "copy.replaced-unknown": "it was not found, so any writes after that snapshot are lost, unless it is elsewhere or hidden by a mount; a copy beside the data directory is compared",
     "copy.inconclusive": "the members got new data after it was written, and its last write can no longer be looked up",
     "copy.salvages": "Checking what can be salvaged from {name}.",
     "copy.downloads": "Reading the backup {name} to compare it with the cluster.",

@@ -84,6 +84,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.backups-unknown": "只有那里的集群文件记录了备份目标，因此请也在那里以 root 身份运行此命令",
     "copy.backups-of": "balsadm 在 {host} 上执行的备份",
     "copy.packed": "它是压缩文件；在原处解压后即可比较",
+    "copy.replaced": "最近一次手工恢复所替换的数据",
+    "copy.replaced-unknown": "未找到，因此该快照之后的写入均已丢失，除非它在别处或被挂载点遮住；放在数据目录旁的副本会被比较",
     "copy.inconclusive": "它写入之后各成员的数据被替换过，而它的最后一次写入已无法查到",
     "copy.salvages": "正在检查可从 {name} 抢救出哪些数据。",
     "copy.downloads": "正在读取备份 {name}，以便与集群比较。",
