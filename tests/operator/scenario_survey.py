@@ -285,12 +285,14 @@ def renamed_db_and_earlier_data_dir(stage):
     (host,) = stage.hosts
     host.stop()
     shutil.copytree(host.path(MEMBER), host.path("/opt/etcd/old/member"))
+    shutil.copy(host.path(f"{MEMBER}/snap/db"), host.path("/srv/just in case"))
     host.path(f"{MEMBER}/snap/db").rename(host.path(f"{MEMBER}/snap/db.bak"))
     shutil.rmtree(host.path(f"{MEMBER}/wal"))
     host.start()
     stage.write("new")
     copies = stage.run("recover --yes", 1)["result"]["copies"]
-    assert {copy["name"] for copy in copies} == {"m1", "m1:/opt/etcd/old/member", f"m1:{MEMBER}/snap/db.bak"}
+    paths = ("/opt/etcd/old/member", f"{MEMBER}/snap/db.bak", "/srv/just in case")
+    assert {copy["name"] for copy in copies} == {"m1", *(f"m1:{path}" for path in paths)}
     stage.run(f"recover --yes --from m1:{MEMBER}/snap/db.bak")
     assert stage.has("first")
 

@@ -20,7 +20,7 @@ from balsad.balsadm.output.progress import stage
 
 _SCRIPT: Final = load_script(__name__, "stored_copies.sh")
 _SEARCH_S: Final = 20.0
-_LINE: Final = re.compile(r"^(began|directory|file|job|moved|restored) (\d+) (\d+) (/.*)$", re.MULTILINE)
+_LINE: Final = re.compile(r"^(began|directory|file|db|job|moved|restored) (\d+) (\d+) (/.*)$", re.MULTILINE)
 _SNAPSHOT_NAME: Final = re.compile(
     r"(etcd|snap)[^/]*(/[^/]*)?\.(db|snapshot)(\.(gz|zst|xz|bz2|zip))?$|(backup|snapshot)[^/]*\.(zip|t?gz)$|/db[^/]*$"
 )
@@ -46,7 +46,7 @@ class HostListing:
     directories: tuple[StoredFile, ...] = ()
     """Those that contain `snap/db`, other than the member's own. The newest is first, as in `snapshots`."""
     snapshots: tuple[StoredFile, ...] = ()
-    """By their names or sizes. They were not opened."""
+    """By their names, sizes or first bytes."""
     has_backup_job: bool = False
     """Whether a unit of balsadm's guard or scheduled backup is enabled."""
     moved: tuple[StoredFile, ...] = ()
@@ -61,10 +61,11 @@ def list_copies(host: MemberHost) -> HostListing:
     found: dict[str, list[StoredFile]] = defaultdict(list)
     for kind, time, size, path in sorted(lines, key=lambda line: (int(line[1]), line[3]), reverse=True):
         found[kind].append(StoredFile(path.removesuffix("/snap/db"), float(time), int(size)))
+    snapshots = {*filter(_may_be_snapshot, found["file"]), *found["db"]}
     return HostListing(
         began_at=max((log.written_at for log in found["began"]), default=0.0),
         directories=tuple(found["directory"]),
-        snapshots=tuple(filter(_may_be_snapshot, found["file"])),
+        snapshots=tuple(sorted(snapshots, key=lambda file: (file.written_at, file.path), reverse=True)),
         has_backup_job=bool(found["job"]),
         moved=tuple(found["moved"]),
         is_restored=bool(found["restored"]),

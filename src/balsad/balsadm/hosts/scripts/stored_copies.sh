@@ -35,8 +35,15 @@ job_directories() {
 files_below() {
     depth=$1
     shift
-    find -H "$@" -maxdepth "$depth" \( -name snap -o -name wal \) -prune -o -type f -size +0 \
-        -exec stat -c 'file %Y %s %n' {} + | head -n 50000 | awk '$3 % 4096 == 32 || /etcd|snap/' | sort -k 2,2nr
+    files=$(find -H "$@" -maxdepth "$depth" \( -name snap -o -name wal \) -prune -o -type f -size +0 \
+        -exec stat -c 'file %Y %s %n' {} + | head -n 50000 | sort -k 2,2nr)
+    printf '%s\n' "$files" | awk '$3 % 4096 == 32 || /etcd|snap/'
+    # A copied db file has no hash, and may have any name. Its first page has bbolt's magic number.
+    printf '%s\n' "$files" | awk '$3 >= 16384 && $3 % 4096 == 0' | head -n 20 | while read -r _ time size path; do
+        if [ "$(od -An -tx1 -j 16 -N 4 "$path" | tr -d ' ')" = edda0ced ]; then
+            printf 'db %s %s %s\n' "$time" "$size" "$path"
+        fi
+    done
 }
 
 # DATA-DIR WAL-DIR. Prints KIND TIME SIZE PATH.
