@@ -74,6 +74,8 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.SERVING
     if health is Health.UNSTARTED:
         return Condition.UNSTARTED
+    if host.lacks_log and not member.responds:  # in a crash loop, it seems in turn stopped, hung and without a leader
+        return Condition.WITHOUT_DATA
     return _BY_HEALTH.get(health) or _condition_on_host(member)
 
 
@@ -89,7 +91,7 @@ def _condition_on_host(member: MemberFacts) -> Condition:
     match host.access:
         case HostAccess.EXAMINED if host.is_pod and host.data is DataState.UNKNOWN:
             return Condition.UNEXAMINED
-        case HostAccess.EXAMINED if host.is_running and not host.lacks_log:
+        case HostAccess.EXAMINED if host.is_running:
             return Condition.HUNG if is_hung else Condition.NOT_LISTENING
         case HostAccess.EXAMINED:
             return Condition.STOPPED if host.data is DataState.PRESENT else Condition.WITHOUT_DATA

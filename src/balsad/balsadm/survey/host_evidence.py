@@ -206,7 +206,7 @@ class HostExaminer:
                 is_foreign = found.data is DataState.OUTDATED  # files that are being written may only seem damaged
                 # Without a WAL it tries to join, which needs a quorum and an empty db file.
                 cannot_join = found.lacks_log and (found.revision > 1 or not self.has_quorum)
-                if is_foreign or (cannot_join and not member.health.is_running):
+                if is_foreign or (cannot_join and not member.responds):
                     evidence = found
                 evidence = replace(evidence, revision=found.revision, log_end=found.log_end, position=found.position)
         if host.pod:  # its settings and its network are Kubernetes' matter

@@ -109,10 +109,11 @@ def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():
     assert (situation.command, situation.action) == ("balsadm recover --from m3", None)
 
 
-def test_a_member_that_runs_without_its_log_does_not_count_for_a_quorum():
+@pytest.mark.parametrize("health", [Health.HUNG, Health.NO_QUORUM, Health.DOWN])
+def test_a_member_that_runs_without_its_log_does_not_count_for_a_quorum(health):
     host = replace(STATES["damaged"][1], is_running=True, lacks_log=True)
 
-    assert situations(with_last(survey("hung"), host=host))[0].id is SituationId.ONLY_DAMAGED_DATA
+    assert situations(with_last(survey("hung"), host=host, health=health))[0].id is SituationId.ONLY_DAMAGED_DATA
 
 
 @pytest.mark.parametrize(
@@ -123,6 +124,12 @@ def test_revisions_that_a_restore_by_hand_has_skipped_are_no_writes(by_hand, fir
     facts = survey("up", "up", "stopped", copies=(restored,), placed_by_hand=frozenset(by_hand))
 
     assert situations(facts)[0].command == first
+
+
+def test_the_empty_db_file_of_a_failed_join_is_no_source():
+    host = replace(STATES["damaged"][1], revision=1, lacks_log=True)
+
+    assert situations(with_last(survey("damaged"), host=host))[0].id is SituationId.NO_DATA
 
 
 def test_a_wrong_setting_is_no_reason_to_replace_data():

@@ -266,7 +266,8 @@ def _sources(case: Case) -> list[DataCopy]:
     facts = case.facts
     intact = [_copy_of(facts, member) for member in case.having(*INTACT)]
     damaged = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.DAMAGED]
-    damaged = [copy for copy in damaged if not copy.is_unusable]
+    empty = {member.name for member in facts.members if member.host.lacks_log and member.host.revision == 1}
+    damaged = [copy for copy in damaged if not copy.is_unusable and copy.name not in empty]
     others = [copy for copy in facts.copies if copy.kind not in (CopyKind.MEMBER, CopyKind.BACKUP)]
     if not (intact or damaged):  # the files of a member that its peers have rejected may be all that is left
         outdated = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.OUTDATED]
