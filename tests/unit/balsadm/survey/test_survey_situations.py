@@ -132,6 +132,13 @@ def test_the_empty_db_file_of_a_failed_join_is_no_source():
     assert situations(with_last(survey("damaged"), host=host))[0].id is SituationId.NO_DATA
 
 
+def test_a_member_that_has_the_name_of_its_never_joined_clone_is_restarted():
+    facts = survey("up", "up", "unstarted")
+    clone = replace(EXAMINED, data=DataState.OUTDATED, data_of="1", installed_name="m1", stop_command="stop it")
+
+    assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
+
+
 def test_a_wrong_setting_is_no_reason_to_replace_data():
     assert situations(survey("up", "up", "failed"))[0].otherwise == "balsadm recover member m3"
     assert situations(survey("up", "up", "misconfigured"))[0].otherwise == ""

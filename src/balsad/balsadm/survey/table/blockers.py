@@ -120,7 +120,10 @@ def clones(case: Case) -> Iterator[Situation]:
     by_id = {member.id: member for member in case.facts.members}
     for member in case.facts.members:
         original = by_id.get(member.host.data_of, member)
-        restart = original.start if original.name == original.id else ""
+        # Both go by their IDs if they share the name. A clone that had never joined is listed without one.
+        has_clones_name = original.name == member.host.installed_name != original.host.installed_name
+        is_renamed = original.name == original.id or (has_clones_name and original.host.is_running)
+        restart = original.start if is_renamed else ""
         if original is not member and member.host.stop_command and (restart or member.host.is_running):
             first = member.host.stop_command
             if not (member.host.is_running or original.host.is_running) and (leader := case.facts.leader) is not None:
