@@ -1,6 +1,6 @@
 """Builds a data directory for a newly added member, so that it can start with its existing flags.
 
-    seed_empty    an empty db, and a log that has only the member's and the cluster's ID
+    seed_empty    an empty db, and a log that has only the member's ID, the cluster's ID and the first term
                   This is the state of a member that has joined, and has not heard from the leader yet.
     seed_member   a snapshot from after `member add` as the db, and a .snap file and a log that belong to it
                   This is the state of a follower that has fully caught up. Only released programs use it.
@@ -49,7 +49,10 @@ def seed_empty(disk: Disk, place: DataDir, member_id: int, cluster_id: int, vers
             schema.write_storage_version(backend, str(version))
         backend.commit()
     options = WalOptions(sync=INLINE, segment_bytes=_EMPTY_SEGMENT_BYTES)
-    Wal.create(disk, place.wal, encode_metadata(member_id, cluster_id), options).close()
+    with closing(Wal.create(disk, place.wal, encode_metadata(member_id, cluster_id), options)) as wal:
+        # Without a term, a member with a founder's ID writes the bootstrap entries. The leader of a restored cluster
+        # would take those for its snapshot, and never send the restored keys.
+        wal.save(HardState(1, 0, 0), [])
 
 
 def seed_member(

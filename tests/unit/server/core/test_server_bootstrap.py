@@ -12,8 +12,10 @@ from balsad.server.config import StartError
 from balsad.server.core.bootstrap import Booted, ExistingCluster, boot, needs_existing
 from balsad.server.env import Env
 from balsad.server.membership import Member as ClusterMember
+from balsad.server.membership import Version
+from balsad.server.offline.seed import seed_empty
 from balsad.server.raft import ConfState, Entry, EntryType, HardState, Snapshot
-from balsad.server.storage import Backend, Snapshotter, StorageError, schema
+from balsad.server.storage import Backend, DataDir, Snapshotter, StorageError, schema
 from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
 from balsad.server.v2store import Store as V2Store
 from balsad.server.v2store import save as save_tree
@@ -63,6 +65,13 @@ def test_bootstrap_writes_one_committed_entry_per_member() -> None:
     assert [entry.type for entry in entries_of(booted)] == [EntryType.CONF_CHANGE]
     assert booted.hard_state == HardState(1, 0, 1)
     assert booted.cluster.members() == []  # they come in when the entries are applied
+
+
+def test_a_seeded_member_with_a_founders_id_does_not_found_the_cluster_again() -> None:
+    disk = new_disk()
+    seed_empty(disk, DataDir(DATA), *identity(boot_on(new_disk())), Version.parse("3.5.0"))
+
+    assert entries_of(boot_on(disk)) == []
 
 
 def test_bootstrap_recovers_from_a_power_cut_at_any_point() -> None:
