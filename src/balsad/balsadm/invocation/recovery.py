@@ -35,6 +35,7 @@ from balsad.balsadm.survey.copies.choices import record_choice
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, RestoreCopy, StartMembers
+from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
@@ -94,6 +95,7 @@ class Recovery:
                     report, situation = self._settled()
                     continue
             if action is None or action in self.attempted:
+                situation = after_failed_start(situation, has_quorum=report.facts.has_quorum)
                 self.dialog.hand_over(report, situation, has_failed=action is not None)
                 # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
                 is_found = report.members or report.facts.refused_access

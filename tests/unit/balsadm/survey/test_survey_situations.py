@@ -21,6 +21,7 @@ from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, 
 from balsad.balsadm.survey.facts import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
+from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.situation import Question, SituationId
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member
@@ -137,6 +138,11 @@ def test_a_member_that_has_the_name_of_its_never_joined_clone_is_restarted():
     clone = replace(EXAMINED, data=DataState.OUTDATED, data_of="1", installed_name="m1", stop_command="stop it")
 
     assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
+
+
+@pytest.mark.parametrize(("state", "otherwise"), [("stopped", "balsadm recover member m3"), ("misconfigured", "")])
+def test_a_member_that_exits_again_without_a_logged_cause_can_be_replaced(state, otherwise):
+    assert after_failed_start(situations(survey("up", "up", state))[0], has_quorum=True).otherwise == otherwise
 
 
 def test_a_wrong_setting_is_no_reason_to_replace_data():

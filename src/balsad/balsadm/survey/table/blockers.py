@@ -204,6 +204,13 @@ def _start(case: Case) -> Iterator[Situation]:
         )
 
 
+def after_failed_start(situation: Situation, *, has_quorum: bool) -> Situation:
+    """A member can exit again without a log that says why. The others can then supply its data."""
+    if situation.id is SituationId.STOPPED and has_quorum:
+        return replace(situation, otherwise=RecoverMember(situation.members[0]).line)
+    return situation
+
+
 def _first_to_start(case: Case) -> list[MemberFacts]:
     """Members that were rolled back to an older copy must not elect a leader without the one that has more.
 
