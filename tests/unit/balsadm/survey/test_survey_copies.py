@@ -15,6 +15,7 @@ from balsad.balsadm.survey.copies.relations import (
     CurrentData,
     count_discarded,
     is_declined,
+    lacks_replaced_data,
     relate,
     unapplied_writes,
 )
@@ -71,6 +72,13 @@ def test_a_raised_revision_explains_a_newer_snapshot_unless_it_was_recently_rais
 
     assert not is_declined(OLD, raised)
     assert is_declined(OLD, replace(raised, **reason))
+
+
+def test_a_member_with_the_lost_writes_is_the_data_that_a_restore_replaced():
+    restored = replace(CURRENT, is_restored=True)
+
+    assert lacks_replaced_data([OLD], restored)
+    assert not lacks_replaced_data([DataCopy(kind=CopyKind.MEMBER, name="m3", relation=Relation.AHEAD)], restored)
 
 
 def test_an_earlier_repair_does_not_account_for_data_that_was_created_after_it():

@@ -271,12 +271,12 @@ class _Comparison:
         if not (self.found or timelines or is_restored) or (own := self._current_copy()) is None:
             return list(map(self._measured, self.found))
         current = self._current_data(own)
-        if self.serving is not None and lacks_replaced_data([read.copy for read in self.found], current):
-            text = self.search.sources.output.text
-            self.search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
         others = [read for read in self.found if read is not self.newest]
         copies = [replace(self._measured(read), relation=self._relate(read, current)) for read in others]
         copies += [replace(backup.copy, relation=self._relate_backup(backup, current)) for backup in timelines]
+        if self.serving is not None and lacks_replaced_data(copies, current):
+            text = self.search.sources.output.text
+            self.search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
         for copy in (copy for copy in copies if copy.relation is Relation.FOREIGN):
             self.search.skip(copy.name, self.search.sources.output.text("copy.foreign"))
         related = (copy for copy in copies if copy.relation is not Relation.FOREIGN)

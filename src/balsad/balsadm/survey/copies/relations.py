@@ -101,7 +101,9 @@ def lacks_replaced_data(copies: Sequence[DataCopy], current: CurrentData) -> boo
     if not current.is_restored or current.is_rebuilt or current.is_exported or current.declined_until:
         return False
     files = (copy for copy in copies if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP))
-    is_found = any(predates_new_data(copy.written_at, current.began_at, current.now) for copy in files)
+    is_found = any(
+        copy.is_missed or predates_new_data(copy.written_at, current.began_at, current.now) for copy in files
+    )
     return not is_found and current.now - current.began_at < _ESTABLISHED_S
 
 
