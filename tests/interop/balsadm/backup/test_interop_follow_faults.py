@@ -5,9 +5,11 @@ The final backup has no unreported gap and equals the cluster.
 
 from __future__ import annotations
 
+import itertools
 import os
 import random
 import re
+import shlex
 import signal
 import subprocess
 import sys
@@ -23,10 +25,11 @@ from tests.judges import LINES, judge
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import Program, balsad, clean_environment
+from tests.kit.processes.variants import soak_except
 from tests.kit.programs.written import Write, check_keys, writing, written
 
 pytestmark = pytest.mark.soak
-RELEASES = (*LINES, "balsad")
+RELEASES = (*soak_except("3.5", LINES, release=False), "balsad")  # 3.5 is upgraded through the others
 
 
 class Followers:
@@ -170,17 +173,30 @@ def test_every_gap_is_reported(release: str, followers: Followers) -> None:
         saved = balsadm("backup", "run", "--target", followers.target)
         assert saved.code == 0, saved.error
 
-    reported = re.findall(r"Revisions (\d+) to (\d+) (?:cannot|were not)", followers.log())
-    report = balsadm("-w", "json", "backup", "verify", "--target", followers.target).json
-    lost = [(finding["facts"]["first"], finding["facts"]["last"]) for finding in report["findings"]]
-    print("told:", reported, "lost:", lost, "full backups:", len(archive.backups()))
-    for first, until in lost:
-        assert any(int(begin) <= first and until <= int(end) for begin, end in reported), followers.log()
-    for backup in archive.backups():
-        verified = balsadm("-w", "json", "backup", "verify", "--changes", "--target", followers.target, backup.name)
-        assert {finding["id"] for finding in verified.json["findings"]} <= ({"changes-gap"} if lost else set())
-        assert verified.code == 0 or lost, verified.out
-    check_moments(followers, writes, lost, rng)
+    gaps = reported_gaps(followers)
+    compare_backups(followers, gaps)
+    check_moments(followers, writes, gaps, rng)
+
+
+def reported_gaps(followers: Followers) -> list[range]:
+    """The revisions between timelines. Only a compaction may cause such a gap, and the log must report it."""
+    verified = balsadm("backup", "verify", "--target", followers.target)
+    assert verified.code == 0, verified.out
+    timelines = balsadm("-w", "json", "backup", "list", "--target", followers.target).json["result"]["timelines"]
+    for timeline in timelines[1:]:
+        assert timeline["reason"] == "compacted", followers.log()
+        assert f"Started timeline {timeline['timeline']} " in followers.log()
+    ranges = [timeline["ranges"] for timeline in timelines if timeline["ranges"]]
+    return [range(old[-1]["last"] + 1, new[0]["first"]) for old, new in itertools.pairwise(ranges)]
+
+
+def compare_backups(followers: Followers, gaps: list[range]) -> None:
+    """The stored changes lead from each full backup to the next one of its timeline."""
+    for backup, previous in itertools.pairwise(Archive(DirectoryTarget(str(followers.target))).backups()):
+        between = range(previous.manifest.revision + 1, backup.manifest.revision + 1)
+        if between and not any(gap.stop in between for gap in gaps):
+            verified = balsadm("backup", "verify", "--changes", "--target", followers.target, backup.name)
+            assert verified.code == 0, verified.out + verified.error
 
 
 def reach(target: Path) -> int:
@@ -188,16 +204,16 @@ def reach(target: Path) -> int:
     return int(changes[0]["last"]) if changes else 0
 
 
-def check_moments(
-    followers: Followers, writes: list[Write], lost: list[tuple[int, int]], chance: random.Random
-) -> None:
+def check_moments(followers: Followers, writes: list[Write], gaps: list[range], chance: random.Random) -> None:
     """Keys at random revisions are those that were written."""
     first = min(backup.manifest.revision for backup in Archive(DirectoryTarget(str(followers.target))).backups())
     for _ in range(10):
         wanted = chance.randrange(first, writes[-1].revision + 1)
-        if any(begin <= wanted <= end for begin, end in lost):
+        if any(wanted in gap for gap in gaps):
             continue
         place = followers.folder / f"at-{wanted}"
-        done = balsadm("restore", "--at", wanted, "--target", followers.target, "--to-dir", place)
+        done = balsadm("-w", "json", "restore", "--at", wanted, "--target", followers.target, "--to-dir", place)
+        if done.code and (refusal := done.json["findings"][0])["id"] == "users-uncertain":
+            done = balsadm(*shlex.split(refusal["facts"]["command"])[1:])
         assert done.code == 0, done.error
         check_keys(place, writes, wanted)
