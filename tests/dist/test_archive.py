@@ -7,7 +7,6 @@ import os
 import resource
 import shutil
 import subprocess
-import tarfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
@@ -86,8 +85,7 @@ exec(marshal.loads(open(sys.prefix + "/start.pyc", "rb").read()[16:]))
 def unpacked(tmp_path_factory: pytest.TempPathFactory) -> Path:
     archive = files.find("balsad-*-linux-amd64.tar.gz")
     directory = tmp_path_factory.mktemp("a folder with blanks")
-    with tarfile.open(archive) as tar:
-        tar.extractall(directory, filter="tar")
+    subprocess.run(["tar", "-xf", archive, "-C", directory], check=True)
     return directory / archive.name.removesuffix(".tar.gz")
 
 

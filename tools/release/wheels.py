@@ -48,7 +48,8 @@ def _copy(wheel: Path, dist: Path) -> Path:
 def _sorted_sdist(path: Path, dist: Path, source: Source) -> Path:
     """Repack the sdist reproducibly, because setuptools writes the build time into it."""
     with tempfile.TemporaryDirectory() as directory, tarfile.open(path) as tar:
-        tar.extractall(directory, filter="data")
+        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # new in Python 3.11.4
+        tar.extractall(directory)
         packed = dist / f"{path.name}.gz"
         packed.write_bytes(packing.compress_gzip(packing.tar_bytes(Path(directory), epoch=source.epoch)))
         return packed

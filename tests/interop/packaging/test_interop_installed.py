@@ -6,12 +6,13 @@ index for what a build needs.
 
 from __future__ import annotations
 
+import importlib.metadata
+import os
 import shlex
 import shutil
 import subprocess
 import sys
 import sysconfig
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -48,8 +49,8 @@ def unpacked_sdist(checkout: Path, tmp_path: Path) -> Path:
     )
     subprocess.run([sys.executable, "-c", backend], cwd=checkout, capture_output=True, check=True)
     (packed,) = (checkout / "dist").glob("*.tar.gz")
-    with tarfile.open(packed) as archive:
-        archive.extractall(tmp_path / "sdist", filter="data")
+    (tmp_path / "sdist").mkdir()
+    subprocess.run(["tar", "-xf", packed, "-C", tmp_path / "sdist"], check=True)
     (directory,) = (tmp_path / "sdist").iterdir()
     return directory
 
@@ -111,15 +112,11 @@ class Venv:
     def without_balsad(self) -> list[Path]:
         """What is there after `pip uninstall`, beside what was there before and what belongs to others."""
         self.pip("uninstall", "-y", "balsad")
-        others = {"bcrypt", "crc32c", "google", "hpack", "protobuf", "uvloop", "websockets", "yaml", "_yaml"}
-        others |= {"jwt", "cryptography", "cffi", "pycparser", "PyYAML", "PyJWT", "pyjwt", "pyyaml", "_cffi_backend"}
-
-        def is_of_others(path: Path) -> bool:
-            part = path.relative_to(self.folder).parts
-            names = part[3:4] if part[0] == "lib" else part[1:2]
-            return not names or names[0].split("-")[0].split(".")[0] in others
-
-        return [path for path in self._files() if path not in self.before and not is_of_others(path)]
+        (packages,) = self.folder.glob("lib/python*/site-packages")
+        others = importlib.metadata.distributions(path=[str(packages)])
+        owned = {Path(os.path.normpath(file.locate())) for other in others for file in other.files}
+        owned |= {parent for path in owned for parent in path.parents}
+        return [path for path in self._files() if path not in self.before and path not in owned]
 
 
 @pytest.mark.real
