@@ -85,7 +85,7 @@ dist: $(VENV)/.ready
 	$(BIN)/python -m tools.release $(ARGS)
 
 dist-test: $(VENV)/.ready
-	$(BIN)/python -m pytest tests/dist $(ARGS)
+	BALSAD_LONG=1 $(BIN)/python -m pytest tests/dist $(ARGS)
 
 # The sed command gives the messages their own descriptor pool and removes the check for one exact protobuf version.
 proto: $(VENV)/.ready

@@ -29,6 +29,10 @@ ROOT: Final = Path(__file__).resolve().parent.parent
 RELEASE: Final = "release"
 INTERRUPTED: Final = 2
 """pytest's exit status after Ctrl-C."""
+NO_TESTS: Final = 5
+"""pytest's exit status if its arguments select no test."""
+PASSED: Final = "passed"
+NOTHING_TO_RUN: Final = "nothing to run"
 FAILED: Final = re.compile(r"^(?:FAILED|ERROR) (\S+::.+?)(?: - .*)?$")
 
 
@@ -61,6 +65,15 @@ class Outcome:
     seconds: float
     failed: tuple[str, ...]
     """For each failed test, the command that runs it again."""
+    skipped: tuple[str, ...]
+    """pytest's line for each reason that tests were skipped for."""
+
+    @property
+    def result(self) -> str:
+        """A release part has passed only if none of its tests was skipped."""
+        if self.status == 0:
+            return "INCOMPLETE" if self.skipped and self.part.tier == RELEASE else PASSED
+        return {INTERRUPTED: "interrupted", NO_TESTS: NOTHING_TO_RUN}.get(self.status, "FAILED")
 
 
 def _release_parts(*rows: tuple[str, str, int, tuple[str, ...]]) -> Iterator[Part]:
@@ -278,25 +291,27 @@ def run(part: Part, position: str, options: list[str]) -> Outcome:
     start = time.monotonic()
     status = 0
     failed: dict[str, None] = {}
+    skipped: list[str] = []
     for _ in range(part.rounds):
-        round_status, rerun_commands = _run_once(part, options)
+        round_status, rerun_commands, skipped = _run_once(part, options)
         failed.update(dict.fromkeys(rerun_commands))
         status = status or round_status
         if round_status == INTERRUPTED:
             status = round_status
             break
-    return Outcome(part, status, time.monotonic() - start, tuple(failed))
+    return Outcome(part, status, time.monotonic() - start, tuple(failed), tuple(skipped))
 
 
-def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
-    """pytest's exit status, and the commands that run the failed tests again."""
+def _run_once(part: Part, options: list[str]) -> tuple[int, list[str], list[str]]:
+    """pytest's exit status, the commands that run the failed tests again, and the lines about skipped tests."""
     seed = random.SystemRandom().randrange(1 << 32)
     parallel = ["-n", str(part.workers), "--dist", "worksteal"] if part.workers > 1 else []
     common_options = ["--timeout=7200", f"--hypothesis-seed={seed}"]
     command = [sys.executable, "-m", "pytest", *part.tests, *common_options, "--durations=5", *parallel, *part.options]
     failed: list[str] = []
+    skipped: list[str] = []
     with subprocess.Popen(
-        [*command, *options],
+        [*command, "-rfEs", *options],
         cwd=ROOT,
         env={**os.environ, "BALSAD_SOAK": part.tier},
         stdout=subprocess.PIPE,
@@ -309,9 +324,11 @@ def _run_once(part: Part, options: list[str]) -> tuple[int, list[str]]:
             sys.stdout.buffer.write(chunk)
             sys.stdout.buffer.flush()
             *complete_lines, line = (line + chunk).split(b"\n")
-            failed += [match[1] for text in complete_lines if (match := FAILED.match(text.decode(errors="replace")))]
+            texts = [text.decode(errors="replace") for text in complete_lines]
+            failed += [match[1] for text in texts if (match := FAILED.match(text))]
+            skipped += [text for text in texts if text.startswith("SKIPPED [")]
     rerun = f"BALSAD_SOAK={part.tier} {shlex.quote(sys.executable)} -m pytest {' '.join(common_options)}"
-    return process.returncode, [f"{rerun} {shlex.quote(name)}" for name in failed]
+    return process.returncode, [f"{rerun} {shlex.quote(name)}" for name in failed], skipped
 
 
 def _read(descriptor: int) -> bytes:
@@ -347,12 +364,10 @@ def main(arguments: list[str]) -> int:
             break
     print()
     for outcome in outcomes:
-        # Exit status 5: the pytest arguments selected no tests.
-        result = {0: "passed", INTERRUPTED: "interrupted", 5: "nothing to run"}.get(outcome.status, "FAILED")
-        print(f"{outcome.part.name:21} {result} in {outcome.seconds / 60:.1f} min")
-        for command in outcome.failed:
-            print(f"    {command}")
-    return int(any(outcome.status not in (0, 5) for outcome in outcomes))
+        print(f"{outcome.part.name:21} {outcome.result} in {outcome.seconds / 60:.1f} min")
+        for line in (*outcome.failed, *outcome.skipped):
+            print(f"    {line}")
+    return int(any(outcome.result not in (PASSED, NOTHING_TO_RUN) for outcome in outcomes))
 
 
 if __name__ == "__main__":

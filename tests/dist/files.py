@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.kit import tiers
+
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -16,6 +18,8 @@ def folder() -> Path:
 
 
 def find(pattern: str) -> Path:
+    if not tiers.LONG:
+        pytest.skip("test of a release file: make dist dist-test")
     paths = sorted(folder().glob(pattern))
     if not paths:
         pytest.skip(f"there is no {folder()}/{pattern}: make dist")

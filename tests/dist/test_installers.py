@@ -14,6 +14,7 @@ from tools.release import client, source, wheels
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 COMMANDS = ("balsad --version", "etcd --version", "etcdctl version", "etcdutl version", "balsadm version")
+ORIGIN_IN_RELEASE_SOAK = {"pip": "git", "pipx": "wheel", "uv": "sdist"}
 
 
 def run(*command: object, **variables: object) -> str:
@@ -45,9 +46,14 @@ def installers(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return directory / "bin"
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("origin", ["wheel", "sdist", "git"])
-@pytest.mark.parametrize("installer", ["pip", "pipx", "uv"])
+@pytest.mark.parametrize(
+    ("installer", "origin"),
+    [
+        pytest.param(installer, origin, marks=pytest.mark.soak(release=origin == ORIGIN_IN_RELEASE_SOAK[installer]))
+        for installer in ("pip", "pipx", "uv")
+        for origin in ("wheel", "sdist", "git")
+    ],
+)
 def test_all_commands_start(
     distributions: dict[str, str], installers: Path, tmp_path: Path, installer: str, origin: str
 ) -> None:

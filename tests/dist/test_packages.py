@@ -21,6 +21,8 @@ from tools.release import packages, shell_files, source
 from tools.release.archive import COMMANDS
 from tools.release.image import LIBRARIES
 
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
 INSTALL = {
     "deb": "dpkg --admindir=/dpkg --force-depends -i",
     "rpm": "rpm -U --nodeps --nosignature",

@@ -18,7 +18,7 @@ from tests.dist import files
 from tests.kit.processes.servers import Program, clean_environment, run_tool, start
 from tools.release import conda, source, wheels
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 NEEDED = ("google", "crc32c", "hpack", "yaml", "_yaml", "bcrypt", "cryptography", "cffi", "_cffi_backend", "uvloop")
 TESTING = """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import re
 import subprocess
 import sys
@@ -46,6 +47,12 @@ def test_the_release_parts_contain_each_test_file_once() -> None:
     assert sorted(selected) == sorted(files(["tests"]))
 
 
+def test_pytest_enters_every_directory_that_has_tests(pytestconfig: pytest.Config) -> None:
+    names = {name for path in (ROOT / "tests").rglob("test_*.py") for name in path.relative_to(ROOT).parent.parts}
+
+    assert [name for pattern in pytestconfig.getini("norecursedirs") for name in fnmatch.filter(names, pattern)] == []
+
+
 def test_the_tests_that_contributing_names_for_the_promises_exist() -> None:
     named = set(re.findall(r"\| `(test_\w+)` \|", (ROOT / "CONTRIBUTING.md").read_text()))
     sources = "".join(path.read_text() for path in (ROOT / "tests").rglob("test_*.py"))
@@ -83,3 +90,15 @@ def test_failures_are_listed_with_their_rerun_commands(
     assert re.search(r"\ngood +passed in ", output)
     rerun = r"^    BALSAD_SOAK=1 \S+ -m pytest --timeout=7200 --hypothesis-seed=\d+ \S*test_one.py::test_bad$"
     assert re.search(rerun, output, re.MULTILINE)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_a_release_part_with_a_skipped_test_has_not_passed(
+    tmp_path: Path, capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "test_one.py").write_text("import pytest\ndef test_it():\n    pytest.skip('needs Docker')\n")
+    monkeypatch.setattr(soak, "PARTS", (soak.Part("one", "", 1, (str(tmp_path),), workers=1, tier=soak.RELEASE),))
+
+    assert soak.main(["--", f"--rootdir={tmp_path}", "-p", "no:cacheprovider", "-c", "/dev/null"]) == 1
+    assert re.search(r"\none +INCOMPLETE in .*\n +SKIPPED .*needs Docker\n", capfd.readouterr().out)
