@@ -165,9 +165,14 @@ def full_for_minutes(cluster):
     fill(cluster)
     wait_until(lambda: all(map(int.__gt__, restarts(), before)), interval_s=3, timeout_s=400)
     wait_until(cluster.oracle.members, interval_s=1)
-    for _ in range(4):
-        finding = cluster.balsadm("status", code=1)["findings"][0]
-        cluster.balsadm(*finding.get("otherwise", finding["remedy"]).split()[1:], "--yes", code=None)
+    for repairs in range(4):
+        # Once there is space, the start script of a removed member may add it again.
+        status = cluster.balsadm("status", code=None if repairs else 1)
+        if status["code"]:
+            finding = status["findings"][0]
+            cluster.balsadm(*finding.get("otherwise", finding["remedy"]).split()[1:], "--yes", code=None)
+        else:
+            assert sorted(member["name"] for member in status["result"]["members"]) == sorted(cluster.pods)
         if cluster.oracle.names() == sorted(cluster.pods) and not cluster.oracle.defect():
             return
     raise AssertionError(f"not repaired: {cluster.oracle.defect()}")

@@ -194,7 +194,8 @@ def compare_backups(followers: Followers, gaps: list[range]) -> None:
     """The stored changes lead from each full backup to the next one of its timeline."""
     for backup, previous in itertools.pairwise(Archive(DirectoryTarget(str(followers.target))).backups()):
         between = range(previous.manifest.revision + 1, backup.manifest.revision + 1)
-        if between and not any(gap.stop in between for gap in gaps):
+        # The last backup before a gap can be ahead of the stored changes.
+        if between and not any(gap.stop in between or gap.start == between.stop for gap in gaps):
             verified = balsadm("backup", "verify", "--changes", "--target", followers.target, backup.name)
             assert verified.code == 0, verified.out + verified.error
 
