@@ -12,6 +12,7 @@ import select
 import shlex
 import shutil
 import signal
+import ssl
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -142,6 +143,7 @@ class Hosts:
         for host in self.hosts:
             host.write_script(self.initial)
         self.folder = folder
+        self.http_tls: ssl.SSLContext | None = None
         self.loop = SmallLoop()
         self.config = folder / "clusters.toml"
         self.state = folder / "state"
@@ -197,7 +199,7 @@ class Hosts:
                 interval_s=0.2,
             )
         urls = [host.client_url for host in hosts or self.hosts]
-        wait_until_settled(urls, partial=len(urls) < len(self.hosts), logs=self.logs)
+        wait_until_settled(urls, partial=len(urls) < len(self.hosts), tls=self.http_tls, logs=self.logs)
 
     def leader(self, *hosts: Host) -> Host:
         """Wait for a leader among `hosts` (by default all), and return it."""

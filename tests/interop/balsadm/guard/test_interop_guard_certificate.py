@@ -27,6 +27,7 @@ class TlsHosts(Hosts):
         self.authority, self.ca = Authority(), folder / "ca.pem"
         super().__init__(folder, programs_of(kind), ())
         self.ca.write_bytes(self.authority.pem)
+        self.http_tls = ssl.create_default_context(cafile=self.ca)
         for host in self.hosts:
             host.client_url, host.peer_url = (
                 url.replace("http:", "https:") for url in (host.client_url, host.peer_url)
