@@ -40,7 +40,7 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
         load.end()
 
         assert (dry_run.code, refused.code, done.code) == (0, 3, 0), dry_run.error + done.error + cluster.logs()
-        assert f"{dead.name} is stopped" in dry_run.out
+        assert f"{dead.name} does not respond" in dry_run.out
         assert "the other members have no quorum" in refused.error
         assert (Path(done.json["result"]["aside"]) / "snap").is_dir()
         cluster.wait()
