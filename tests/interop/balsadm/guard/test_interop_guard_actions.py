@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -337,9 +338,11 @@ def _check_manual_repair(guards: Guards, host: Host) -> None:
 def _check_lost_quorum(guards: Guards) -> None:
     """The guards do not repair a lost quorum: they send the command to the operator."""
     actions_before, hosts = guards.did(), guards.cluster.hosts[1:]
+    alert = re.compile(r"There is no leader.*\n +balsadm -C prod recover\n")
+    alerts_before = len(alert.findall(guards.told()))
     for host in hosts:
         host.kill()
-    guards.wait(lambda: "balsadm -C prod recover quorum" in guards.told(), "the command")
+    guards.wait(lambda: len(alert.findall(guards.told())) > alerts_before, "the command")
     time.sleep(2 * PACE.member_s)
     assert guards.did() == actions_before
     for host in hosts:
