@@ -13,6 +13,7 @@ FAULTS='split by_hand' selects two faults.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -155,7 +156,7 @@ def two_that_act(world: World) -> None:
 
 def by_hand(world: World) -> None:
     """An operator and a guard start the same repair at the same time: one of them completes it."""
-    host, actions_before, text = world.cluster[0], world.guards.did(), "It begins to replace m1"
+    host, actions_before, text = world.cluster[0], world.guards.did(), "The guard begins to replace m1"
     count = world.guards.told().count(text)
     world.lose(host)
     world.guards.wait(lambda: world.guards.told().count(text) > count, text)
@@ -184,10 +185,14 @@ def lost_majority(world: World) -> None:
     first = "Taking a full backup: this timeline has no usable one."
     leader, count = world.cluster.leader(), world.guards.told().count(first)
     others = [host for host in world.cluster.hosts if host is not leader]
+    alert = re.compile(r"There is no leader.*\n +balsadm -C prod recover\n")
+    alerts_before = len(alert.findall(world.guards.told()))
     for host in others:
         world.lose(host)
     world.nothing_is_done()
-    world.wait_told("balsadm -C prod recover quorum")
+    world.guards.wait(lambda: len(alert.findall(world.guards.told())) > alerts_before, "the command")
+    plan = balsadm("-C", "prod", "recover", "--dry-run")
+    assert "balsadm -C prod recover quorum" in plan.out, plan.out + plan.error
     leader.spoil()
     result = balsadm("-C", "prod", "recover", "quorum", "--yes")
     assert result.code == 0, result.out + result.error
