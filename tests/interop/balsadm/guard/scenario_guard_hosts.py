@@ -78,7 +78,7 @@ def serve(cluster: Cluster, config: str, members: Members) -> None:
         second = cluster.hosts[1]
         with members.hosts[1].ended():
             second.run("systemctl stop kubelet; systemctl stop pod.scope")
-        first.wait(f"{balsadm} guard --dry-run | grep -q 'ssh {second.address} systemctl start kubelet'")
+        first.wait(f"{balsadm} guard --dry-run | grep -q 'balsadm -C kube recover$'")
         second.run("systemctl start kubelet")
 
     first.run(f"{balsadm} guard install --remove")
@@ -90,9 +90,8 @@ def start(cluster: Cluster, members: Members) -> None:
     second, unit = cluster.hosts[1], {"pg": "etcd", "kube": "kubelet"}[cluster.name]
     with members.hosts[1].ended():
         second.run(f"systemctl stop {unit}; systemctl stop {_SERVICES[cluster.name]}")
-    command = f"balsadm -C {cluster.name} recover member m2 --dry-run"
-    assert command in balsadm("-C", cluster.name, "status").out
-    result = balsadm(*command.split()[1:])
+    assert f"balsadm -C {cluster.name} recover\n" in balsadm("-C", cluster.name, "status").out
+    result = balsadm("-C", cluster.name, "recover", "member", "m2", "--dry-run")
     assert f"ssh {second.address} systemctl start {unit}\n" in result.out, result.out + result.error
     second.run(f"systemctl start --no-block {unit}")
 
