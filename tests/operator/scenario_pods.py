@@ -206,6 +206,11 @@ def restart_during_rollout(cluster):
     assert cluster.balsadm("restart", "--yes", code=3)["findings"][-1]["id"] == "pods-being-replaced"
 
 
+def list_certificates(cluster):
+    certificates = cluster.balsadm("certs")["result"]["certificates"]
+    assert {name for certificate in certificates for name in certificate["members"]} == set(cluster.pods)
+
+
 def expiring_certificates(cluster):
     """The guard recognizes an alert by what it is about."""
     findings = cluster.balsadm("doctor", "cert-expiry", "ca-expiry", code=None)["findings"]

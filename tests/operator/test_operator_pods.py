@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 @pytest.mark.timeout(1200)
 def test_a_repair_the_supervisor_contract_and_the_placement_of_helpers(tmp_path):
-    run_on_node(tmp_path, REPAIRS, "tls,lost_volume+contract+helpers_apart")
+    run_on_node(tmp_path, REPAIRS, "tls,list_certificates+lost_volume+contract+helpers_apart")
 
 
 @pytest.mark.soak

@@ -34,9 +34,10 @@ def outdated_cas(inventory: Inventory) -> dict[str, list[x509.Certificate]]:
         cas: list[x509.Certificate] = []
         for file in inventory.files:
             if Role.CA in file.roles and member.name in file.members and file.certificates:
-                if kept := pki.replaced_since_start(file.machine, file.path, member.running.pid):
+                machine = file.machine.without_data()
+                if kept := pki.replaced_since_start(machine, file.path, member.running.pid):
                     with suppress(ValueError):  # not a file that a renewal has kept
-                        cas += [ca for ca in read_certificates(file.machine, kept) if ca not in file.certificates]
+                        cas += [ca for ca in read_certificates(machine, kept) if ca not in file.certificates]
         if cas and not reloads_ca(inventory, member.name):
             outdated[member.name] = cas
     return outdated
