@@ -82,19 +82,27 @@ def reinspect(host: MemberHost) -> Installation:
     return _Inspection(host, {}, "", has_new_address=False).run()
 
 
+def has_program_on_host(member: Installation) -> bool:
+    """Whether the program in its stored settings is a file of the host. A container need not have an image."""
+    stored, server, supervisor = member.stored, member.next_start, supervisor_of(member.host)
+    if stored is None or server is None or stored.image or supervisor.runs_image:
+        return False
+    return supervisor.runs_on_host(server)
+
+
 def installed_release(member: Installation) -> Release | None:
     """The release of a member's next start; None if that is unknown. Raises Problem."""
     stored, supervisor = member.stored, supervisor_of(member.host)
     if stored is None:
         return None
-    if stored.image or supervisor.runs_image:
+    if not has_program_on_host(member):
         return release_of_image(stored.image)
     return supervisor.release_of(stored.program)
 
 
 def running_release(member: Installation) -> Release | None:
     """The release of a member's process, even if the program file was replaced; None if unknown. Raises Problem."""
-    if member.running is None or member.stored is None or member.stored.image:
+    if member.running is None or member.stored is None or not has_program_on_host(member):
         return None
     return release_of_process(machine_of(member.host), member.running.pid, member.stored.program)
 

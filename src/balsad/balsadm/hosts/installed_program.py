@@ -12,9 +12,8 @@ from dataclasses import replace
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import has_content
-from balsad.balsadm.hosts.inspection import installed_release, reinspect, running_release
+from balsad.balsadm.hosts.inspection import has_program_on_host, installed_release, reinspect, running_release
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
@@ -86,7 +85,7 @@ def check_same_series(member: Installation, data_version: str, former_version: s
 def require_program(installation: Installation) -> Release | None:
     """Raises Problem if the member's program is missing."""
     release, stored, host = installed_release(installation), installation.stored, installation.host
-    if stored is None or stored.image or supervisor_of(host).runs_image:
+    if stored is None or not has_program_on_host(installation):
         return release
     if release is None and os.path.isabs(stored.program):
         path = stored.host_path(stored.program)

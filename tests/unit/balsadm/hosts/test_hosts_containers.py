@@ -7,6 +7,9 @@ from typing import Any
 
 import pytest
 
+from balsad.balsadm.hosts.installed_program import require_program
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.supervisors.container import containers_in, describe_container
@@ -56,6 +59,18 @@ def test_a_container_is_stopped_by_its_runtime_and_its_data_dir_is_a_host_path()
         "podman stop etcd-1",
         "podman start etcd-1",
     )
+
+
+@pytest.mark.parametrize("exists_on_host", [True, False])
+def test_the_program_of_a_container_without_an_image_is_not_sought_on_the_host(exists_on_host, tmp_path) -> None:
+    program = tmp_path / "etcd"
+    if exists_on_host:
+        program.write_text("#!/bin/sh\nbalsad_script=\necho etcd Version: 3.4.23\n")
+        program.chmod(0o755)
+    (server,) = found(ETCD | {"path": str(program)})
+    host = MemberHost(name="m1", peer_urls=server.peer_urls, ssh="", stop=server.stop, start=server.start)
+
+    assert require_program(Installation(host=host, next_start=server)) is None
 
 
 def test_a_container_started_by_a_script_is_identified_by_its_environment() -> None:
