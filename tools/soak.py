@@ -342,9 +342,7 @@ def _read(descriptor: int) -> bytes:
 def main(arguments: list[str]) -> int:
     separator = arguments.index("--") if "--" in arguments else len(arguments)
     options = arguments[separator + 1 :]
-    parser = argparse.ArgumentParser(
-        prog="make soak ARGS=", usage="make soak ARGS='[--list] [PART ...] [-- PYTEST ...]'"
-    )
+    parser = argparse.ArgumentParser(prog="make soak", usage="make soak ARGS='[--list] [PART ...] [-- PYTEST ...]'")
     names = [RELEASE, *(part.name for part in PARTS)]
     parser.add_argument("--list", action="store_true", help="list the parts and their estimated durations")
     parser.add_argument("part", nargs="*", help=", ".join(names))

@@ -10,9 +10,19 @@
 
 import os
 
-SOAK = bool(os.environ.get("BALSAD_SOAK"))
-FULL_SOAK = SOAK and os.environ["BALSAD_SOAK"] != "release"
-LONG = SOAK or bool(os.environ.get("BALSAD_LONG"))
+
+def _setting(name, *values):
+    """The value of an environment variable; empty if it is unset or 0."""
+    value = os.environ.get(name) or "0"
+    if value not in ("0", *values):
+        raise ValueError(f"{name} is {value!r}; set it to 0 or {' or '.join(values)}")
+    return value if value in values else ""
+
+
+_SOAK_TIER = _setting("BALSAD_SOAK", "release", "1")
+SOAK = bool(_SOAK_TIER)
+FULL_SOAK = _SOAK_TIER == "1"
+LONG = SOAK or bool(_setting("BALSAD_LONG", "1"))
 
 
 def sized(usual, *, full):
@@ -28,6 +38,8 @@ def examples(count):
 def skip_reason(item):
     """Why this run leaves out a test, or None."""
     soak_marks = list(item.iter_markers("soak"))
+    if any(mark.args or mark.kwargs.keys() - {"release"} for mark in soak_marks):
+        raise ValueError(f"{item.nodeid}: the only argument of the mark `soak` is release=False")
     if not FULL_SOAK and not all(mark.kwargs.get("release", True) for mark in soak_marks):
         return "test of the full soak: set BALSAD_SOAK=1 to run it"
     if not SOAK and soak_marks:

@@ -95,6 +95,10 @@ def test_after_failure():
 def test_server_in_unit_test():
     subprocess.run(["true", "--listen-peer-urls=http://127.0.0.1:0"])
 
+@pytest.mark.parametrize("flags", ["", "--config-file=a", "--version"])
+def test_etcd_in_unit_test(flags):
+    subprocess.run(["/bin/etcd", *flags.split()], executable="true")
+
 @pytest.mark.soak
 def test_expected_skip():
     assert False
@@ -146,6 +150,9 @@ def run(tmp_path_factory):
         ("after_leak", []),
         ("after_failure", []),
         ("server_in_unit_test", ["error"]),
+        ("etcd_in_unit_test[]", ["error"]),
+        ("etcd_in_unit_test[--config-file=a]", ["error"]),
+        ("etcd_in_unit_test[--version]", []),
         ("expected_skip", ["skipped"]),
         ("unexpected_skip", ["failure"]),
     ],

@@ -9,7 +9,10 @@ import pytest
 
 from tests.kit.processes import started
 
-_STARTS_SERVER = re.compile(r"--listen-peer-urls\b|\.control start$|^unshare --net .* -m tests\.")
+_STARTS_SERVER = re.compile(
+    r"--listen-peer-urls\b|\.control start$|^unshare --net .* -m tests\."
+    r"|^(\S*/)?(etcd|balsad|python\S* -m balsad)($| --config-file)"
+)
 
 
 @pytest.hookimpl(wrapper=True)
