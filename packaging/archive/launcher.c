@@ -46,7 +46,7 @@ int main(int argc, char **argv) {
         fprintf(stderr, "%s: cannot run %s: %s\n", program, python, strerror(errno));
         return 126;
     }
-    fprintf(stderr, "%s: the archive's lib/" PACKAGE " directory is not next to %s: link to this command instead of copying it\n",
+    fprintf(stderr, "%s: the archive's lib/" PACKAGE " directory is not in %s: link to this command instead of copying it\n",
             program, self);
     return 127;
 }

@@ -11,6 +11,9 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.commands import declared
 
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
+_LIST_BACKUPS: Final = ("backup list", "backup show")
+READ_BACKUPS: Final = ("recover", "restore", "backup verify", *_LIST_BACKUPS)
+"""These commands pass the flags that select the backups on to each other."""
 
 
 class NextCommand(str):
@@ -41,10 +44,12 @@ class NextCommand(str):
         return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
 
     def with_flags(self, flags: Sequence[str]) -> NextCommand:
-        """A repair gets those of the words `--NAME=VALUE` that it accepts and lacks."""
-        if not flags or not self.subcommand.startswith(("recover", "restore")):
+        """A command that reads backups gets those of the words `--NAME=VALUE` that it accepts and lacks."""
+        if not flags or not self.subcommand.startswith(READ_BACKUPS):
             return self
         accepted = {f"--{name}" for name in declared()[self.subcommand].merged_flags.flags}
+        if self.subcommand in _LIST_BACKUPS:
+            accepted.discard("--identity")  # it would be ignored with a warning
         missing = accepted - {word.partition("=")[0] for word in self._words}
         return NextCommand(" ".join([self, *(quote(flag) for flag in flags if flag.partition("=")[0] in missing)]))
 

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
+from balsad.balsadm.base.next_command import READ_BACKUPS
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
@@ -48,7 +49,7 @@ class Context:
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
-        if name.startswith(("recover", "restore")):
+        if name.startswith(READ_BACKUPS):
             self.output.backup_flags = self.given("target", "target-option", "identity")
         self.selects_copy = False
         """Whether `backups` are those of the second target."""

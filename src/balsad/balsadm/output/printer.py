@@ -51,7 +51,7 @@ class Output:
         """The IDs of messages that `say` leaves out."""
         self._has_status = False
         self.backup_flags: Sequence[str] = ()
-        """Those that were given to a repair. The next commands need them too."""
+        """Those that were given to a command that reads backups. The next commands need them too."""
         self.next_commands: list[str] = []
         self._next_details: list[dict[str, object]] = []
         self._is_muted = False
