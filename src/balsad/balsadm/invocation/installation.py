@@ -31,7 +31,7 @@ from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusa
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.timelines.store import open_for_writing
-from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.backup.verify import drill_backup, recording_damage
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
@@ -233,7 +233,8 @@ class Installation:
             self._context.output.find_errors(failures, backup.name)
             backup = archive.find(response.backup)
         else:
-            archive.read(backup, identities, None)
+            with recording_damage(archive, backup, datetime.now(UTC)):
+                archive.read(backup, identities, None)
         if backup.state != "proven" or not backup.is_usable:
             raise Problem("job-backup-unusable", name=backup.name, url=url)
         host, is_standby = "", response.is_standby

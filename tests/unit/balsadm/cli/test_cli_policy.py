@@ -131,6 +131,25 @@ def test_each_target_has_its_own_retention_and_works_without_the_other(config, t
         Path("away").rename(lost)
 
 
+@pytest.mark.parametrize("flags", [(), ("--restore-test",)])
+def test_retention_keeps_an_intact_backup_beside_one_that_was_found_damaged(etcd, flags):
+    intact = back_up("--target=one")["result"]["name"]
+    etcd.put("/app/b", "2")
+    damaged = back_up()["result"]["name"]
+    part = Path("one", damaged, "part-0001")
+    part.write_bytes(part.read_bytes()[::-1])
+
+    assert failure("backup", "verify", *flags, code=1) == "part-altered"
+
+    assert run("backup", "show", damaged)["result"]["state"] == "failed"
+    assert intact in run("backup", "prune", "--keep-monthly=1")["result"]["kept"]
+
+
+def test_advice_names_the_target_that_was_given():
+    back_up("--target=one")
+    assert "balsadm backup list --target=one" in balsadm("backup", "verify", "1999", "--target=one").error
+
+
 def test_a_comparison_of_nothing_fails(etcd):
     back_up("--target=one")
     assert failure("backup", "verify", "--changes", code=1) == "changes-nothing-before"

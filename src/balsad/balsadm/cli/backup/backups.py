@@ -31,7 +31,7 @@ from balsad.balsadm.backup.timelines.health import assess, cluster_revision
 from balsad.balsadm.backup.timelines.selection import find_backup, select_history
 from balsad.balsadm.backup.timelines.store import load_catalog, remove_backups
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
-from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.backup.verify import drill_backup, recording_damage
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.shell import command_line
@@ -469,7 +469,10 @@ def _verify_backup(context: Context, name: str) -> None:
         _drill(context, archive, backup, identities)
         history, _ = find_backup(context.backups, archive, name)
     else:
-        with context.output.progress("restore.progress", backup.manifest.file.size) as meter:
+        with (
+            context.output.progress("restore.progress", backup.manifest.file.size) as meter,
+            recording_damage(archive, backup, datetime.now(UTC)),
+        ):
             archive.read(backup, identities, None, meter.advance)
         context.output.say("backup.verified", name=backup.name, parts=len(backup.manifest.parts))
         if backup.state == "failed":
