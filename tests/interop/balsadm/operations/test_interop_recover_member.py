@@ -139,13 +139,13 @@ def test_a_member_is_not_stopped_once_another_one_has_failed(tmp_path: Path, mon
         assert subprocess.run(program, capture_output=True, timeout=300).returncode == -9
         cluster[1].kill()
 
-        waits = balsadm("recover", "resume")
+        ended = balsadm("recover", "resume")
 
-        assert (waits.code, "no quorum" in waits.error) == (4, True), waits.error
+        assert (ended.code, "no quorum" in ended.error) == (1, True), ended.error
         cluster.wait(cluster[0], cluster[2])
         cluster[1].start()
         cluster.wait()
-        assert balsadm("recover", "resume").code == 0
+        assert balsadm("recover", "member", "m3", "--yes").code == 0
 
 
 def outgrow_the_log(cluster: Hosts, *through: Host, value_bytes: int = 1) -> None:
