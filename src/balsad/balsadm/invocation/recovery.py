@@ -146,10 +146,12 @@ class Recovery:
         """A member that hangs may only be busy, and is restarted only if it stays so."""
         deadline = time.monotonic() + TIMING.settle_s
         report, situation = self._survey()
-        while time.monotonic() < deadline and _may_pass(report, situation):
+        while _may_pass(report, situation):  # at least once, because the first survey alone can pass the deadline
             time.sleep(4 * TIMING.poll_s)
             with self.output.muted():
                 report, situation = self._survey()
+            if time.monotonic() >= deadline:
+                break
         return report, situation
 
     def _check_answers(self, report: Report) -> None:
@@ -310,4 +312,6 @@ def _is_final(report: Report, situation: Situation) -> bool:
 def _may_pass(report: Report, situation: Situation) -> bool:
     if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
         return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
+    if situation.id is SituationId.POD:  # it may have been starting when the survey began
+        return not any(member.crashes for member in report.facts.members if member.name in situation.members)
     return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

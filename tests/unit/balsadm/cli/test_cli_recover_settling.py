@@ -1,0 +1,31 @@
+"""`recover` repeats its survey before it reports a situation that can pass by itself."""
+
+from contextlib import nullcontext
+from types import SimpleNamespace
+
+import pytest
+
+from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.invocation.recovery import Recovery
+from balsad.balsadm.survey.conditions import Answers
+from balsad.balsadm.survey.table.situation import Situation, SituationId
+
+
+@pytest.mark.parametrize(
+    ("crashes", "surveys", "expected"),
+    [
+        (0, ["POD", "HEALTHY"], "HEALTHY"),
+        (0, ["LAGGING", "HEALTHY"], "HEALTHY"),
+        (0, ["POD", "POD", "HEALTHY"], "POD"),
+        (3, ["POD", "HEALTHY"], "POD"),
+    ],
+)
+def test_a_survey_that_outlasts_the_wait_is_repeated_once(crashes, surveys, expected, monkeypatch):
+    monkeypatch.setattr(TIMING, "settle_s", 0)
+    monkeypatch.setattr(TIMING, "poll_s", 0)
+    report = SimpleNamespace(facts=SimpleNamespace(members=[SimpleNamespace(name="etcd-1", crashes=crashes)]))
+    situations = (Situation(id=SituationId[name], members=("etcd-1",)) for name in surveys)
+    recovery = Recovery(SimpleNamespace(output=SimpleNamespace(muted=nullcontext), session=None), Answers(), None)
+    monkeypatch.setattr(recovery, "_survey", lambda: (report, next(situations)))
+
+    assert recovery._settled()[1].id.name == expected
