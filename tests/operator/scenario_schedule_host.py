@@ -14,6 +14,7 @@ from balsad.testing import Member
 from tests.kit.fakes.object_store import Habits, object_store
 from tests.kit.hosts.network import command
 from tests.kit.hosts.systemd_hosts import SystemdHost
+from tests.kit.waiting import assert_eventually_equal
 
 BALSADM = f"{Path(sys.executable).with_name('balsadm')} --lang en"
 ODD_FOLDER = '/backup/100%i $HOME "of" it\'s\\n;'
@@ -24,6 +25,13 @@ def backups_in(host: SystemdHost, folder: str) -> list[dict[str, object]]:
     listed = host.run(f"{BALSADM} -w json backup list --target {shlex.quote(folder)}")
     backups: list[dict[str, object]] = json.loads(listed)["result"]["backups"]
     return backups
+
+
+def assert_no_unit_remains(host: SystemdHost) -> None:
+    """A backup that has already begun is allowed to finish."""
+    assert not host.run("find /etc/systemd/system -name '*balsad*'")
+    listing = "systemctl list-units --all --no-legend '*balsad*'"
+    assert_eventually_equal(lambda: host.run(listing), "", interval_s=1)
 
 
 def timer(host: SystemdHost) -> None:
@@ -38,7 +46,7 @@ def timer(host: SystemdHost) -> None:
     assert host.run("systemctl is-enabled balsad-backup-prod.timer") == "enabled\n"
 
     host.run(f"{BALSADM} backup schedule --remove")
-    assert "balsad" not in host.run("systemctl list-units --all; find /etc/systemd/system")
+    assert_no_unit_remains(host)
 
 
 def failure(host: SystemdHost) -> None:
@@ -47,7 +55,7 @@ def failure(host: SystemdHost) -> None:
     print(output, flush=True)
     assert "/etc/passwd/backups" in output.partition("its first backup failed: ")[2]
     assert "/etc/passwd" not in host.run("cat /etc/balsad/clusters.toml")
-    assert "balsad" not in host.run("systemctl list-units --all; find /etc/systemd/system")
+    assert_no_unit_remains(host)
 
 
 def credentials(host: SystemdHost) -> None:
@@ -71,7 +79,7 @@ def credentials(host: SystemdHost) -> None:
         host.wait("ls /backup/changes/*/manifest.json")
         assert ".env" not in host.run("ls /etc/balsad")
         host.run(f"{BALSADM} backup schedule --follow --remove")
-    assert "balsad" not in host.run("systemctl list-units --all; find /etc/systemd/system")
+    assert_no_unit_remains(host)
 
 
 def follower_that_fails(host: SystemdHost) -> None:
