@@ -22,6 +22,7 @@ from balsad.errors import RequestError
 from balsad.server.proto import rpc_pb2
 from balsad.server.storage import StorageError
 from balsad.testing import Cluster, Member, open_client
+from tests.dist import containers
 from tests.real import etcd_351
 
 pytestmark = pytest.mark.slow
@@ -174,8 +175,7 @@ def test_a_container_with_a_network_of_its_own_reaches_a_member(tmp_path: Path) 
     shutil.copy(etcd_351("etcdctl"), tmp_path)
     for directory in ("dev", "etc", "proc", "sys"):
         (tmp_path / directory).mkdir()
-    run = ["podman", "--runtime=runc", "--cgroup-manager=cgroupfs", "--storage-driver=vfs", "run", "--rm"]
-    run += ["--ulimit=nofile=1024:1024", "--ulimit=nproc=4096:4096"]
+    run = [*containers.podman("run", "--rm"), *containers.LIMITS]
     run += ["--network=slirp4netns:allow_host_loopback=true", "--add-host=host.docker.internal:10.0.2.2"]
     with Member(for_containers=True) as etcd:
         etcd.put("greeting", "hello")
