@@ -25,6 +25,8 @@ from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.servers import START_S
 from tests.kit.waiting import wait_until
 
+_PODMAN_STATE = ("./var/lib/containers/", "./etc/cni/net.d/")
+"""podman writes there even when it only lists its containers."""
 # Each host has control groups of its own, or systemd would take the processes of one for those of another.
 _GROUPS = """set -e
 for tree in systemd unified; do
@@ -163,7 +165,7 @@ class SystemdHost:
         root = "/disk/changed"
         find = "find . -ignore_readdir_race"  # a running member renames and removes temporary files
         listed = self.run_outside(f"cd {self._folder}{root} && {find} -type f -printf '%p\\t%s\\t%T@\\n'")
-        rows = (line.split("\t") for line in listed.splitlines())
+        rows = (line.split("\t") for line in listed.splitlines() if not line.startswith(_PODMAN_STATE))
         return {path[1:]: (int(size), int(float(at) * 1000)) for path, size, at in rows}
 
     def run_outside(self, command: str) -> str:

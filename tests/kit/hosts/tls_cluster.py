@@ -41,7 +41,6 @@ MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 DATA_DIR = "/data/etcd/data"
 _BALSADM = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
 _VOLATILE = ("/var/lib/systemd/", "/var/log/", "/etc/.pwd", f"{DATA_DIR}/member/", "/var/lib/etcd/data/member/")
-_VOLATILE += ("/var/lib/containers/", "/etc/cni/net.d/")  # podman writes there when it lists containers
 
 
 def server_command(server: str) -> tuple[str, ...]:
