@@ -15,6 +15,7 @@ from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
+from balsad.balsadm.survey.table.situation import RECOVER, SituationId
 
 OUTAGES: Final = with_alerting(Alerting.OUTAGE) | {"unreachable", "no-answer", "no-login"}
 """The ways in which `doctor` reports that the cluster does not serve. One outage may show as each in turn."""
@@ -54,13 +55,17 @@ def finding_keys(result: CheckResult) -> frozenset[Key]:
 
 def _to_alert(context: Context, finding: Mapping[str, Any]) -> Alert:
     id, about = alert_key(finding["id"], finding["about"])
-    is_login = id == "wrong-password"  # `doctor` cannot know that it is a guard's saved password.
+    remedy = finding["remedy"]
+    if id == "wrong-password":  # `doctor` cannot know that it is a guard's saved password.
+        remedy = remedy_for(id, context.session.connection.user_name)
+    elif finding["facts"].get("situation", {}).get("id") == SituationId.MAJORITY_ABSENT:
+        remedy = RECOVER  # This host may be cut off, and `--gone` would then split the cluster. `recover` asks.
     return Alert(
         id=id,
         about=about,
         severity=finding["severity"],
         text=finding_text(context, dict(finding)),
-        remedy=remedy_for(id, context.session.connection.user_name) if is_login else finding["remedy"],
+        remedy=remedy,
         otherwise=finding.get("otherwise", ""),
         facts=finding["facts"],
         details=[context.text("guard.local-view")] if id in OUTAGES else (),
