@@ -37,6 +37,9 @@ from balsad.balsadm.operations.recover.compaction import compaction
 
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
 """Refusals that mean that an operator was first."""
+_MAY_LOSE_WRITES: Final = "loss-not-chosen"
+"""The db file of a busy member cannot always be read. If the doubt lasts, the next preflight reports it."""
+_RESUME: Final = ("recover", "resume")
 _RETRY_S: Final = 30.0
 _SIGNAL_S: Final = 1.0
 """The signal that stops the service also reaches its commands, possibly a moment earlier."""
@@ -331,7 +334,7 @@ class Actions:
         with closing(lock_machine(log.prefix)) as lock:
             self._save(resumed=action.at)
             self._log.say("guard.resumes", action=action_text(self._context.text, action))
-            outcome = self._run_command(("recover", "resume"), lock)
+            outcome = self._run_command(_RESUME, lock)
             self._finish(log, action, self._verify(action.about, before, outcome))
 
     def _run_command(self, arguments: Sequence[str], lock: socket.socket) -> ActionOutcome:
@@ -344,7 +347,8 @@ class Actions:
         if result["code"] == 0:
             return ActionOutcome(Result.DONE)
         detail = " ".join(error_texts(context, result))
-        if result["code"] == REFUSED and any(finding["id"] in _OVERTAKEN for finding in result["findings"]):
+        passing = _OVERTAKEN if arguments == _RESUME else (*_OVERTAKEN, _MAY_LOSE_WRITES)
+        if result["code"] == REFUSED and any(finding["id"] in passing for finding in result["findings"]):
             return ActionOutcome(Result.CANCELLED, detail)
         return ActionOutcome(Result.UNHEALTHY if result["code"] == PARTLY else Result.FAILED, detail)
 

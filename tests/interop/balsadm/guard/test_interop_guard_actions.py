@@ -285,7 +285,10 @@ def test_two_guards_through_two_bad_weeks(kind: str, tmp_path: Path, monkeypatch
             _check_paused_guard(guards, cluster[0])
             _check_manual_repair(guards, cluster[1])
             _check_lost_quorum(guards)
-            assert {end.rpartition(" ")[2] for end in guards.did()} == {"done"}, guards.told()
+            # An attempt is cancelled if the db file of m3, which keeps running, changes while it is compared.
+            assert {end.rpartition(" ")[2] for end in guards.did() if end != "member m3 dropped"} == {"done"}, (
+                guards.told()
+            )
         load.end()
         assert load.acknowledged <= keys_of(cluster)
         assert not load.went_back
