@@ -16,7 +16,12 @@ ENVIRONMENT = {"open-to-all", "backup-same-disk", "disk-slow", "peer-slow", "lea
 
 
 def relevant(hook):
-    return [event for event in hook.events() if event[0] not in ENVIRONMENT]
+    """A warning about the target is escalated if the fault lasts until continuous backup has stalled."""
+    return [
+        event
+        for event, message in zip(hook.events(), hook.accepted, strict=False)
+        if event[0] not in ENVIRONMENT and not (event[0].startswith("backup-target-") and message["escalated"])
+    ]
 
 
 def wait_until_quiet(guard):
