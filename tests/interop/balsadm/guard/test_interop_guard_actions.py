@@ -28,7 +28,7 @@ from balsad.ctl.console import Console
 from balsad.errors import NoSpaceError, RequestError
 from tests.interop.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
-from tests.kit.balsadm.guarded import Guards, guarded
+from tests.kit.balsadm.guarded import WAIT_S, Guards, guarded
 from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated, programs_of
 from tests.kit.processes.sandbox import run
@@ -223,7 +223,9 @@ def test_an_unexpected_failure_stops_the_action_and_suspends_later_ones(
         with guarded(cluster, 2, compaction="always", defragmentation="always") as guards:
             last = [name for name in cluster.listed() if name != leader.name][-1]
             wait_until(
-                lambda: '"defragment", "state": "begun"' in guards.repairs(0) + guards.repairs(1), interval_s=0.02
+                lambda: '"defragment", "state": "begun"' in guards.repairs(0) + guards.repairs(1),
+                interval_s=0.02,
+                timeout_s=WAIT_S,
             )
             next(host for host in cluster.hosts if host.name == last).kill()
             guards.wait_for("defragmentation surprise")
