@@ -88,9 +88,11 @@ def serve(cluster: Cluster, config: str, members: Members) -> None:
 def start(cluster: Cluster, members: Members) -> None:
     """For a stopped member, a dry run asks the member's host which service starts it."""
     second, unit = cluster.hosts[1], {"pg": "etcd", "kube": "kubelet"}[cluster.name]
+    wait_until(lambda: balsadm("-C", cluster.name, "status").code == 0, "all members are healthy", interval_s=1)
     with members.hosts[1].ended():
         second.run(f"systemctl stop {unit}; systemctl stop {_SERVICES[cluster.name]}")
-    assert f"balsadm -C {cluster.name} recover\n" in balsadm("-C", cluster.name, "status").out
+    status = balsadm("-C", cluster.name, "status")
+    assert f"balsadm -C {cluster.name} recover\n" in status.out, status.out + status.error
     result = balsadm("-C", cluster.name, "recover", "member", "m2", "--dry-run")
     assert f"ssh {second.address} systemctl start {unit}\n" in result.out, result.out + result.error
     second.run(f"systemctl start --no-block {unit}")
