@@ -91,10 +91,12 @@ def start(cluster: Cluster, members: Members) -> None:
     wait_until(lambda: balsadm("-C", cluster.name, "status").code == 0, "all members are healthy", interval_s=1)
     with members.hosts[1].ended():
         second.run(f"systemctl stop {unit}; systemctl stop {_SERVICES[cluster.name]}")
-    status = balsadm("-C", cluster.name, "status")
-    assert f"balsadm -C {cluster.name} recover\n" in status.out, status.out + status.error
-    result = balsadm("-C", cluster.name, "recover", "member", "m2", "--dry-run")
-    assert f"ssh {second.address} systemctl start {unit}\n" in result.out, result.out + result.error
+    command = f"ssh {second.address} systemctl start {unit}\n"
+    result = balsadm("-C", cluster.name, "status")
+    if cluster.name == "pg":  # balsadm does not start a kubelet, so there `status` names the command
+        assert "balsadm -C pg recover\n" in result.out, result.out + result.error
+        result = balsadm("-C", "pg", "recover", "member", "m2", "--dry-run")
+    assert command in result.out, result.out + result.error
     second.run(f"systemctl start --no-block {unit}")
 
 
