@@ -334,12 +334,15 @@ def other_installations(cluster: TlsCluster) -> None:
     first, second, _ = cluster.hosts
     ca_path, program = "/var/lib/rancher/k3s/server/tls/etcd/server-ca.crt", server_command("3.5")[0]
     first.write(ca_path, first.run(f"cat {cluster.ca_path}"))
+    first.run(f"cd /var/lib/rancher/k3s/server && mkdir db && ln -s {DATA_DIR} db/etcd")
     reconfigure(cluster, first, f"--trusted-ca-file={ca_path}".replace("/", "\\/"))
     second.write("/usr/local/bin/etcd", f'#!/bin/sh\nexec {program} "$@" --enable-v2\n')
     second.run(f"chmod +x /usr/local/bin/etcd; sed -i 's|{program}|/usr/local/bin/etcd|' {UNIT}")
     reconfigure(cluster, second)
 
     expected = {("upgrade-by-installer", "etcd01"), ("upgrade-feature-removed", "etcd02")}
+    # With --enable-v2, a request for /health puts a v2 request into every member's log.
+    expected |= {("upgrade-v2-content", cluster.name(host)) for host in cluster.hosts}
     assert findings(cluster.balsadm("upgrade", "--check", "--to", "3.6", code=1)) == expected
     assert findings(upgrade(cluster, "--to", release(cluster, "3.6"), code=3)) == expected | {("installer-owns", "")}
 
