@@ -87,7 +87,7 @@ def _release_parts(*rows: tuple[str, str, int, tuple[str, ...]]) -> Iterator[Par
 
 PARTS: Final = (
     *_release_parts(
-        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 20, (
+        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 25, (
             "tests/operator/test_operator_first_use.py",
             "tests/operator/test_operator_disasters.py",
             "tests/operator/test_operator_random.py",
@@ -96,11 +96,11 @@ PARTS: Final = (
             "tests/operator/test_operator_installations.py",
             "tests/operator/test_operator_supervisors.py",
         )),
-        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 25, (
+        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 30, (
             "tests/operator/test_operator_pods.py",
         )),
-        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 35, ("tests/operator",)),
-        ("balsadm", "repairs, backups and guards with real processes", 30, ("tests/interop/balsadm",)),
+        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 45, ("tests/operator",)),
+        ("balsadm", "repairs, backups and guards with real processes", 40, ("tests/interop/balsadm",)),
         ("other", "the server, the clients, the packages and the simulator", 20, ("tests",)),
     ),
     Part("storage", "power loss in the database, the WAL and a whole member; files verified by bbolt's checker", 15, (
