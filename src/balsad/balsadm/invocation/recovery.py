@@ -42,7 +42,13 @@ _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "ce
 _ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
 _OWN_FLAGS: Final = ("gone", "from", "address")
-_PASSING: Final = (SituationId.PARTITIONED, SituationId.LAGGING, SituationId.NOT_LISTENING, SituationId.UNEXPLAINED)
+_PASSING: Final = (
+    SituationId.PARTITIONED,
+    SituationId.LAGGING,
+    SituationId.NOT_LISTENING,
+    SituationId.POD,
+    SituationId.UNEXPLAINED,
+)
 """Situations that an election or a start also causes, for a few seconds."""
 _UNCHANGED: Final = (USAGE, REFUSED)
 _HOSTS_S: Final = 120.0
@@ -312,6 +318,4 @@ def _is_final(report: Report, situation: Situation) -> bool:
 def _may_pass(report: Report, situation: Situation) -> bool:
     if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
         return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
-    if situation.id is SituationId.POD:  # it may have been starting when the survey began
-        return not any(member.crashes for member in report.facts.members if member.name in situation.members)
     return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

@@ -12,18 +12,18 @@ from balsad.balsadm.survey.table.situation import Situation, SituationId
 
 
 @pytest.mark.parametrize(
-    ("crashes", "surveys", "expected"),
+    ("surveys", "expected"),
     [
-        (0, ["POD", "HEALTHY"], "HEALTHY"),
-        (0, ["LAGGING", "HEALTHY"], "HEALTHY"),
-        (0, ["POD", "POD", "HEALTHY"], "POD"),
-        (3, ["POD", "HEALTHY"], "POD"),
+        (["POD", "HEALTHY"], "HEALTHY"),
+        (["LAGGING", "HEALTHY"], "HEALTHY"),
+        (["POD", "POD", "HEALTHY"], "POD"),
+        (["MAJORITY_ABSENT", "HEALTHY"], "MAJORITY_ABSENT"),
     ],
 )
-def test_a_survey_that_outlasts_the_wait_is_repeated_once(crashes, surveys, expected, monkeypatch):
+def test_a_survey_that_outlasts_the_wait_is_repeated_once(surveys, expected, monkeypatch):
     monkeypatch.setattr(TIMING, "settle_s", 0)
     monkeypatch.setattr(TIMING, "poll_s", 0)
-    report = SimpleNamespace(facts=SimpleNamespace(members=[SimpleNamespace(name="etcd-1", crashes=crashes)]))
+    report = SimpleNamespace(facts=SimpleNamespace(members=[]))
     situations = (Situation(id=SituationId[name], members=("etcd-1",)) for name in surveys)
     recovery = Recovery(SimpleNamespace(output=SimpleNamespace(muted=nullcontext), session=None), Answers(), None)
     monkeypatch.setattr(recovery, "_survey", lambda: (report, next(situations)))
