@@ -11,7 +11,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from balsad.balsadm.output.columns import width
-from tests.kit.hosts.sshd_hosts import PASSWORD, allow_sudo, in_terminal, install_sshd, restart_sshd, without_terminal
+from tests.kit.hosts.sshd_hosts import (
+    PASSWORD,
+    SECRET,
+    allow_sudo,
+    in_terminal,
+    install_sshd,
+    restart_sshd,
+    without_terminal,
+)
 from tests.kit.installations.cluster import client_url, installed_cluster
 from tests.operator.scenario_installations import Operator
 
@@ -78,11 +86,12 @@ def passwords(operator):
         code, shown, prompts = in_terminal(first, RECOVER, answering())
     assert code == 0
     assert len(prompts) == 7, "the key, the login and sudo of two hosts, and the plan"
-    assert "$ecret" not in shown
+    assert SECRET not in shown
     assert_no_connection(first)
     for host in operator.cluster.members:
-        search = "journalctl -a | grep -F '$ecret'; grep -rlF '$ecret' /var/lib/balsad /var/tmp /tmp /var/ops"
-        assert host.run(search, check=False) == ""
+        search = f"journalctl -a | grep -F {SECRET}; grep -rlF {SECRET} /var/lib/balsad /var/tmp /tmp /var/ops"
+        found = host.run(search, check=False)
+        assert not found, f"the password is stored on {host.name}: {found}"
 
 
 def one_screen(operator):

@@ -7,6 +7,7 @@ import fcntl
 import os
 import pty
 import re
+import secrets
 import select
 import shlex
 import struct
@@ -18,7 +19,9 @@ from pathlib import Path
 
 from tests.kit.processes.sandbox import ROOT
 
-PASSWORD = "it's \\n $ecret"
+SECRET = f"s{secrets.token_hex(8)}"
+"""The part of the password that no quoting changes. It is new in each run, because hosts see the machine's files."""
+PASSWORD = f"it's \\n ${SECRET}"
 _SSHD = "HostKey /etc/ssh/key\nPermitRootLogin no\nKexAlgorithms curve25519-sha256\nPidFile /run/sshd.pid\n"
 _PROMPT = re.compile(r"(?:\(yes/no.*\?|password.*:|密码：|\[y/N\]|^>) $", re.MULTILINE)
 _SILENCE_S = 300
