@@ -191,6 +191,15 @@ class Archive:
         if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
 
+    def check_parts(self, backup: Backup, progress: Callable[[int], object]) -> None:
+        """Check a backup's parts as they are stored, which needs no key and no decompression. Raises Problem."""
+
+        def check(number: int) -> int:
+            return len(self._checked(part_name(backup.name, number), backup.manifest.parts[number - 1].sha256))
+
+        for size in in_order(check, range(1, len(backup.manifest.parts) + 1)):
+            progress(size)
+
     def check_contents(self, backup: Backup) -> None:
         """Check a backup's table of contents against its checksum. Raises Problem."""
         recorded = backup.manifest.contents

@@ -30,12 +30,13 @@ from balsad.balsadm.backup.claims import Claim, OtherRunner, claim, is_newest, r
 from balsad.balsadm.backup.drill import NO_CHECKSUM, Check, Drill, DrillResult
 from balsad.balsadm.backup.manifest import FileFacts, ForeignManifestError, Manifest, manifest_of, part_name
 from balsad.balsadm.backup.packing import AGE, Packer
+from balsad.balsadm.backup.pruning import remove_expired_backups
 from balsad.balsadm.backup.retention import Keep, expired_backups
 from balsad.balsadm.backup.source import LiveHash, Source
 from balsad.balsadm.backup.spool import Spool
 from balsad.balsadm.backup.timelines.observations import AuthState
 from balsad.balsadm.backup.timelines.placement import Placement
-from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, remove_backups
+from balsad.balsadm.backup.timelines.store import load_catalog, record_backup
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.backup.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.disk_space import require_space
@@ -95,6 +96,8 @@ class BackupOutcome:
     not_removed: Problem | None = None
     """Why expired backups could not be removed."""
     has_started_timeline: bool = False
+    unreadable: dict[str, Problem] = field(default_factory=dict)
+    """The backups that could not replace expired ones."""
 
     @property
     def is_proven(self) -> bool:
@@ -428,8 +431,8 @@ class BackupRun:
             backup for backup in expired_backups(history, self._options.keep, now) if backup.name != manifest.name
         ]
         try:
-            remove_backups(archive, expired)
-            outcome.removed = [backup.name for backup in expired]
+            removed, outcome.unreadable = remove_expired_backups(archive, history, expired, now, manifest.name)
+            outcome.removed = [backup.name for backup in removed]
             archive.remove_incomplete(now)
         except Problem as problem:
             outcome.not_removed = problem

@@ -7,7 +7,7 @@ import os
 import socket
 import sys
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -20,6 +20,7 @@ from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, make_packer
 from balsad.balsadm.backup.policy import own_table, require_encryption
+from balsad.balsadm.backup.pruning import remove_expired_backups
 from balsad.balsadm.backup.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
@@ -29,7 +30,7 @@ from balsad.balsadm.backup.target_setup import check_new_target, is_target_full,
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
 from balsad.balsadm.backup.timelines.health import assess, cluster_revision
 from balsad.balsadm.backup.timelines.selection import find_backup, select_history
-from balsad.balsadm.backup.timelines.store import load_catalog, remove_backups
+from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
 from balsad.balsadm.backup.verify import drill_backup, recording_damage
 from balsad.balsadm.base.finding import Finding
@@ -255,6 +256,13 @@ def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -
     if outcome.not_removed is not None:
         why = outcome.not_removed.facts.get("reason", outcome.not_removed.id)
         context.output.find("not-removed", severity="info", url=archive.target.url, reason=why)
+    _report_unreadable(context, outcome.unreadable, "warning")
+
+
+def _report_unreadable(context: Context, unreadable: Mapping[str, Problem], severity: str) -> None:
+    for name, problem in unreadable.items():
+        reason = context.text(f"problem.{problem.id}", **problem.facts)
+        context.output.find("expired-backups-kept", severity=severity, about=name, cause=problem.id, reason=reason)
 
 
 def _step_duration(outcome: BackupOutcome, step: str) -> str:
@@ -508,19 +516,23 @@ def _prune(context: Context) -> None:
     generation = load_generation(archive.target, context.session.connection.name, archive.items)
     generation.require_current(own_table(context.backups), archive.target.url)
     expired = expired_backups(history, keep, now)
+    unreadable: dict[str, Problem] = {}
+    if not context.flags.on("dry-run"):
+        expired, unreadable = remove_expired_backups(archive, history, expired, now)
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
     context.output.result.update(kept=sorted(kept), removed=[backup.name for backup in expired])
     context.output.table(
         ("backup", "age"), [(backup.name, context.text.ago(now - backup.manifest.taken)) for backup in expired]
     )
-    if not keep.is_set and not expired:
+    if not (keep.is_set or expired or unreadable):
         context.output.say("backup.keeps-all", count=len(kept))
     if context.flags.on("dry-run"):
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))
         return
-    remove_backups(archive, expired)
-    before_ms = int((now - keep.changes).timestamp() * 1000)
-    remove_expired_segments(archive.target, _prunable(context, load_catalog(archive)), before_ms)
+    _report_unreadable(context, unreadable, "error")
+    if not unreadable:
+        before_ms = int((now - keep.changes).timestamp() * 1000)
+        remove_expired_segments(archive.target, _prunable(context, load_catalog(archive)), before_ms)
     incomplete = archive.remove_incomplete(now)
     context.output.result["leavings"] = incomplete
     context.output.say("backup.pruned", kept=len(kept), removed=len(expired), leavings=incomplete)

@@ -370,6 +370,36 @@ def test_a_partial_copy_is_refused_and_fails_verification(world: World, missing:
     assert accept(refused).code == 0
 
 
+def damage_part(world: World, backup: Answer) -> None:
+    part = world.target / backup.json["result"]["name"] / "part-0001"
+    part.write_bytes(part.read_bytes()[::-1])
+
+
+def test_prune_does_not_replace_an_intact_backup_with_a_damaged_one(world: World, etcd: Member) -> None:
+    oldest, intact = (world.back_up("--keep-within=1h").json["result"]["name"] for _ in range(2))
+    damage_part(world, world.back_up())
+    prune = ("backup", "prune", "--keep-within=1ms")
+
+    first = world.run(*prune)
+
+    assert (first.code, finding_ids(first), first.json["result"]["removed"]) == (1, ["expired-backups-kept"], [])
+    assert world.run(*prune).json["result"]["removed"] == [oldest]
+    assert world.keys(intact) == {b"base": b"1"}
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_backup_removes_those_before_a_data_loss_only_if_the_last_is_intact(world, etcd, is_damaged) -> None:
+    older, last = world.back_up("--keep-within=1h").json["result"]["name"], world.back_up()
+    if is_damaged:
+        damage_part(world, last)
+    with Member() as emptied:
+        world.configure(prod=emptied.endpoint)
+        taken = world.back_up("--keep-within=1ms")
+
+    assert taken.json["result"]["removed"] == ([] if is_damaged else [older])
+    assert ("expired-backups-kept" in finding_ids(taken)) == is_damaged
+
+
 def test_a_renamed_cluster_reads_its_timelines_but_does_not_prune_them(world: World, etcd: Member) -> None:
     world.back_up()
     world.back_up()
