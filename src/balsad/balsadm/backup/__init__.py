@@ -8,6 +8,7 @@
     claims.py         which of several hosts takes a scheduled backup
     spool.py          local files, from which an interrupted backup is resumed
     retention.py      which backups and segments expire
+    pruning.py        removes expired backups, after a check of the one that replaces them
     policy.py         the policy's copy in the target; access.py checks the cluster's credentials
     generations.py    which policy is current; guard_records.py lists the guards that run with it
     protection/       what `protect` decides, the recovery sheet, and the findings about guards

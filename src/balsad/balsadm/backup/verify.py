@@ -57,9 +57,11 @@ def drill_backup(
     expect: Mapping[str, int],
     read_all: bool,
     now: datetime,
+    on_read_only: Callable[[], None] | None = None,
 ) -> tuple[DrillResult, Failures]:
     """Restore a backup in `scratch`, compare it with what it was when it was made, and store the result.
 
+    With `on_read_only`, a target that does not accept the result is no error.
     Raises Problem, for a part that is missing, altered or not for this key.
     """
     manifest = backup.manifest
@@ -76,7 +78,12 @@ def drill_backup(
     failures += [failure for failure in _recorded_failures(archive, backup) if failure[0] in SOURCE_FAULTS]
     if manifest.source_fault and not failures:  # The verdict with the details is lost.
         failures.append(("backup-verification-failed", {"name": backup.name}))
-    record_verdict(archive, backup.name, verdict, None, "read back", now, failures)
+    try:
+        record_verdict(archive, backup.name, verdict, None, "read back", now, failures)
+    except Problem as problem:
+        if on_read_only is None or problem.id not in ("target-not-writable", "target-not-permitted"):
+            raise
+        on_read_only()
     return verdict, failures
 
 

@@ -11,9 +11,10 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.commands import declared
 
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
+_TAKE_BACKUP: Final = "backup run"
 _LIST_BACKUPS: Final = ("backup list", "backup show")
 READ_BACKUPS: Final = ("recover", "restore", "backup verify", *_LIST_BACKUPS)
-"""These commands pass the flags that select the backups on to each other."""
+"""These commands pass the flags that select the backups on to each other, and to `backup run`."""
 
 
 class NextCommand(str):
@@ -44,12 +45,12 @@ class NextCommand(str):
         return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
 
     def with_flags(self, flags: Sequence[str]) -> NextCommand:
-        """A command that reads backups gets those of the words `--NAME=VALUE` that it accepts and lacks."""
-        if not flags or not self.subcommand.startswith(READ_BACKUPS):
+        """A command that uses backups gets those of the words `--NAME=VALUE` that it accepts and lacks."""
+        if not flags or not self.subcommand.startswith((*READ_BACKUPS, _TAKE_BACKUP)):
             return self
         accepted = {f"--{name}" for name in declared()[self.subcommand].merged_flags.flags}
-        if self.subcommand in _LIST_BACKUPS:
-            accepted.discard("--identity")  # it would be ignored with a warning
+        if self.subcommand in (*_LIST_BACKUPS, _TAKE_BACKUP):
+            accepted.discard("--identity")  # they do not need it, and may warn about it
         missing = accepted - {word.partition("=")[0] for word in self._words}
         return NextCommand(" ".join([self, *(quote(flag) for flag in flags if flag.partition("=")[0] in missing)]))
 

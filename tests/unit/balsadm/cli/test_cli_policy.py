@@ -1,5 +1,6 @@
 """The backup policy: what a backup saves, encryption that is never dropped, the second target, and `protect`'s plan."""
 
+import errno
 import shutil
 import time
 import tomllib
@@ -145,7 +146,20 @@ def test_retention_keeps_an_intact_backup_beside_one_that_was_found_damaged(etcd
     assert intact in run("backup", "prune", "--keep-monthly=1")["result"]["kept"]
 
 
+def test_a_restore_test_needs_no_write_access(monkeypatch):
+    def deny(path, _flags):  # Permissions do not apply to root.
+        raise PermissionError(errno.EACCES, "Permission denied", path)
+
+    back_up("--target=one")
+    monkeypatch.setattr("balsad.balsadm.backup.targets.directory.private_opener", deny)
+    assert failure("backup", "verify", "--restore-test", code=0) == "verification-not-stored"
+    assert failure("backup", "run", code=1) == "target-not-writable"
+
+
 def test_advice_names_the_target_that_was_given():
+    Path("one").mkdir()
+    listed = balsadm("backup", "list", "--target=one", "--max-age=1h").out
+    assert listed.count("balsadm backup run --target=one") == listed.count("balsadm backup run") >= 2
     back_up("--target=one")
     assert "balsadm backup list --target=one" in balsadm("backup", "verify", "1999", "--target=one").error
 

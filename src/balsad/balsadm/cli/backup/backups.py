@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.claims import OtherRunner
@@ -315,7 +316,7 @@ def list_all(context: Context) -> None:
     context.output.table(columns, rows, header=True)
     snapshots = list_snapshots(archive.target, archive.items)
     if not listed and not snapshots:
-        context.output.say("backup.none", url=archive.target.url)
+        context.output.say("backup.none", url=archive.target.url, command=context.output.advice("balsadm backup run"))
     is_full = is_target_full(context.backups, archive)
     keys, max_lag_s = context.backups.readable_keys(), context.backups.max_lag_s(archive.target.url)
     health = [
@@ -494,9 +495,10 @@ def _verify_backup(context: Context, name: str) -> None:
 def _drill(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
     expect = context.backups.table.get("expect", {})
     read_all, now = context.flags.on("read-all"), datetime.now(UTC)
+    warn = partial(context.output.find, "verification-not-stored", about=backup.name, url=archive.target.url)
     with scratch_dir(os.environ, "drills") as scratch:
         verdict, failures = drill_backup(
-            archive, backup, identities, scratch, expect=expect, read_all=read_all, now=now
+            archive, backup, identities, scratch, expect=expect, read_all=read_all, now=now, on_read_only=warn
         )
     context.output.result["keys"] = verdict.keys
     context.output.find_errors(failures, backup.name)
