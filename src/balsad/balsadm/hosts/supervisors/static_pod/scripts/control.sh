@@ -30,7 +30,14 @@ annotate() {
         }' "$1"
 }
 has_kubelet() { [ -n "$kubelet" ] && [ "$manifests" = "${manifest%/*}" ]; }
-has_new_pod() { is_open || find /var/log/pods/*etcd* -maxdepth 1 -newer "$manifest" 2> /dev/null | grep -q .; }
+list_pods() { ls -d /var/log/pods/*etcd* 2> /dev/null || :; }
+# By name, not by time: the kubelet also changes the directory of the old pod, when it removes that pod's logs.
+has_new_pod() {
+    for pod_logs in $(list_pods); do
+        case $old_pods in *"$pod_logs"*) ;; *) return 0 ;; esac
+    done
+    is_open
+}
 close_api_connections() {
     port=$(sed -n 's|^ *server: https://.*:\([0-9][0-9]*\)/*$|\1|p' "$kubeconfig" | head -n 1)
     ss -tnp state established "( dport = :${port:-443} )" | awk '/"kubelet"/ { print $3, $4 }' |
@@ -57,6 +64,7 @@ start_pod() {
         mv "$stopped.new" "$stopped"
     fi
     rm -f "$stopped.new"
+    old_pods=$(list_pods)
     mv "$stopped" "$manifest"
     if grep -q " $start_mark\$" "$manifest" && has_kubelet; then
         kubeconfig=$(kubelet_flag kubeconfig)
