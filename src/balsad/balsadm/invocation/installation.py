@@ -188,12 +188,14 @@ class Installation:
         """Run the backup with the unit's user, variables and files, like all later ones."""
         for handshake in handshakes:
             handshake.request()
-        for _ in range(2):  # The first `start` may join a run that began before the request.
+        for is_first in (True, False):  # The first `start` may join a run that began before the request.
             try:
                 systemd.systemctl("start", self._service)
             except Problem as problem:
                 self._invocation = systemd.invocation_id(self._service)
                 lines = self.show_log()
+                if is_first and not lines:  # The timer may have begun the next run, whose log is still empty.
+                    continue
                 reason = lines[-1] if lines else self._context.text.reason(problem.id, problem.facts)
                 raise Problem("schedule-first-failed", unit=self._service, reason=reason.rstrip(".")) from problem
             self._invocation = systemd.invocation_id(self._service)

@@ -231,6 +231,17 @@ def test_the_first_backup_runs_through_the_service(systemd: Path, tmp_path: Path
     assert not list(systemd.glob("balsad-backup-*"))
 
 
+@pytest.mark.long
+def test_the_cause_is_shown_if_the_timer_has_begun_another_run(systemd: Path, tmp_path: Path, monkeypatch) -> None:
+    (tmp_path / "clusters.toml").write_text('[clusters.prod]\nendpoints = ["127.0.0.1:1"]\n')
+    without_log, invocation_id = iter(["next-run"]), units.invocation_id
+    monkeypatch.setattr(units, "invocation_id", lambda service: next(without_log, "") or invocation_id(service))
+
+    failed = balsadm("backup", "schedule", "--target", tmp_path / "clusters.toml/backups")
+
+    assert "its first backup failed: Cannot access" in failed.error
+
+
 def pod_of(*command: str) -> tuple[dict, dict, dict]:
     """The Secret's data, the spec around the pod template, and the pod spec."""
     result = balsadm(*command, "--print", "kubernetes")
