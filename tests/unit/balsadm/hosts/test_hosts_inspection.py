@@ -120,7 +120,7 @@ def test_the_start_command_comes_from_the_recorded_settings(settings: dict[str, 
 def test_a_host_with_openrc_gets_openrc_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     openrc_host(tmp_path, monkeypatch, "stopped")
 
-    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"})
+    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": f"{tmp_path}/data"})
 
     assert supervisor_of(host).start_command() == "ssh alpine 'rc-service etcd start'"
     assert supervisor_of(host).restart_command() == "ssh alpine 'rc-service etcd stop && rc-service etcd start'"
@@ -185,7 +185,9 @@ def test_openrc_distinguishes_a_stopped_member_from_a_failed_one(
     """A guard replaces only the second."""
     openrc_host(tmp_path, monkeypatch, status)
 
-    assert find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": "/data"}).is_stopped == (status == "stopped")
+    host = find_host("m1", ELSEWHERE, {"ssh": "alpine", "data-dir": f"{tmp_path}/data"})
+
+    assert host.is_stopped == (status == "stopped")
 
 
 def test_the_kubelet_of_a_host_with_openrc_is_started_by_it() -> None:
