@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from datetime import datetime
 
 from balsad.balsadm.backup.archive import Archive, Backup
+from balsad.balsadm.backup.retention import expired_segments
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory
 from balsad.balsadm.backup.timelines.store import remove_backups
 from balsad.balsadm.backup.verify import recording_damage
@@ -28,14 +29,30 @@ def remove_expired_backups(
         successor = next((backup for backup in backups if backup.is_usable and backup.name not in names), successor)
         if not (replaced := [backup for backup in backups if backup.name in names]):
             continue
-        if successor is not None and successor.name != just_taken:
-            try:
-                size = successor.manifest.stored_bytes
-                with stage("restore.progress", size) as advance, recording_damage(archive, successor, now):
-                    archive.check_parts(successor, advance)
-            except Problem as problem:
-                unreadable[successor.name] = problem
-                continue
+        if successor is not None and successor.name != just_taken and (problem := _check(archive, successor, now)):
+            unreadable[successor.name] = problem
+            continue
         remove_backups(archive, replaced)
         removed += replaced
     return removed, unreadable
+
+
+def check_before_segments_expire(
+    archive: Archive, history: ClusterHistory, before_ms: int, now: datetime
+) -> dict[str, Problem]:
+    """The newest usable backup of each timeline with expired segments, if it cannot be read."""
+    unreadable = {}
+    for stored in history.timelines:
+        newest = next((backup for backup in stored.backups if backup.is_usable), None)
+        if newest and expired_segments(history, stored, before_ms) and (problem := _check(archive, newest, now)):
+            unreadable[newest.name] = problem
+    return unreadable
+
+
+def _check(archive: Archive, backup: Backup, now: datetime) -> Problem | None:
+    try:
+        with stage("restore.progress", backup.manifest.stored_bytes) as advance, recording_damage(archive, backup, now):
+            archive.check_parts(backup, advance)
+    except Problem as problem:
+        return problem
+    return None

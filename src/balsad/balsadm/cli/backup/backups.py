@@ -21,7 +21,7 @@ from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, make_packer
 from balsad.balsadm.backup.policy import own_table, require_encryption
-from balsad.balsadm.backup.pruning import remove_expired_backups
+from balsad.balsadm.backup.pruning import check_before_segments_expire, remove_expired_backups
 from balsad.balsadm.backup.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
@@ -531,10 +531,11 @@ def _prune(context: Context) -> None:
     if context.flags.on("dry-run"):
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))
         return
+    history, before_ms = _prunable(context, load_catalog(archive)), int((now - keep.changes).timestamp() * 1000)
+    unreadable = unreadable or check_before_segments_expire(archive, history, before_ms, now)
     _report_unreadable(context, unreadable, "error")
     if not unreadable:
-        before_ms = int((now - keep.changes).timestamp() * 1000)
-        remove_expired_segments(archive.target, _prunable(context, load_catalog(archive)), before_ms)
+        remove_expired_segments(archive.target, history, before_ms)
     incomplete = archive.remove_incomplete(now)
     context.output.result["leavings"] = incomplete
     context.output.say("backup.pruned", kept=len(kept), removed=len(expired), leavings=incomplete)

@@ -400,6 +400,19 @@ def test_a_backup_removes_those_before_a_data_loss_only_if_the_last_is_intact(wo
     assert ("expired-backups-kept" in finding_ids(taken)) == is_damaged
 
 
+def test_prune_does_not_replace_segments_with_a_damaged_backup(world: World, etcd: Member) -> None:
+    world.back_up("--keep-within=1h")
+    with archiving([etcd.endpoint], DirectoryTarget(str(world.target)), world.directory) as running:
+        running.wait_until_stored(etcd.put("archived", "1"))
+    damage_part(world, world.back_up())
+    time_beyond_the_tolerance()
+
+    codes = [world.run("backup", "prune", "--keep-changes=1ms").code for _ in range(2)]
+
+    assert set(world.keys("latest")) == {b"base", b"archived"}
+    assert codes == [1, 0]
+
+
 def test_a_renamed_cluster_reads_its_timelines_but_does_not_prune_them(world: World, etcd: Member) -> None:
     world.back_up()
     world.back_up()
