@@ -47,7 +47,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.next": "Next: {command}",
     "finding.hash-differs": "{member} and {other} have different data at revision {revision}: one of them is corrupt.",
     "finding.backup-gone": "{name} is no longer in {url}: another program removed it, or the target loses files.",
-    "finding.expired-backups-kept": "Expired backups were not removed, because {about}, which replaces them, cannot be read. {reason}",
+    "finding.expired-backups-kept": "The backup {about} cannot be read, so the expired backups or segments that it replaces were kept. {reason}",
     "finding.verification-not-stored": "{url} is read-only for this user, so `backup list` will not show the result of this test.",
     "finding.not-removed": "{url} refused a delete: {reason}. Backups continue, but expired ones remain until the store's own rules remove them.",
     "finding.not-exclusive": "{url} does not support conditional writes. Backups work, but hosts that start at the same time need an extra second to agree on which of them takes the backup.",

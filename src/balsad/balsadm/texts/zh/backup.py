@@ -47,7 +47,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.next": "下一步：{command}",
     "finding.hash-differs": "{member} 与 {other} 在修订版本 {revision} 的数据不一致：其中一个已损坏。",
     "finding.backup-gone": "{name} 已不在 {url} 中：被其他程序删除，或目标丢失了文件。",
-    "finding.expired-backups-kept": "未删除过期备份，因为无法读取取代它们的 {about}。{reason}",
+    "finding.expired-backups-kept": "无法读取备份 {about}，因此保留了由它取代的过期备份或变更段。{reason}",
     "finding.verification-not-stored": "{url} 对当前用户只读，因此 `backup list` 不会显示本次测试的结果。",
     "finding.not-removed": "{url} 拒绝删除：{reason}。备份照常进行，但过期备份会保留到存储自身的规则将其删除为止。",
     "finding.not-exclusive": "{url} 不支持条件写入。备份仍可进行，但同时启动的主机需要多花一秒来选出执行者。",
