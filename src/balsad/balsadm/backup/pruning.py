@@ -38,14 +38,20 @@ def remove_expired_backups(
 
 
 def check_before_segments_expire(
-    archive: Archive, history: ClusterHistory, before_ms: int, now: datetime
+    archive: Archive, history: ClusterHistory, before_ms: int, now: datetime, trusted: set[str]
 ) -> dict[str, Problem]:
-    """The newest usable backup of each timeline with expired segments, if it cannot be read."""
+    """The newest usable backup of each timeline with expired segments, if it cannot be read.
+
+    The backups in `trusted` are not read. Intact ones are added to it.
+    """
     unreadable = {}
     for stored in history.timelines:
         newest = next((backup for backup in stored.backups if backup.is_usable), None)
-        if newest and expired_segments(history, stored, before_ms) and (problem := _check(archive, newest, now)):
-            unreadable[newest.name] = problem
+        if newest and newest.name not in trusted and expired_segments(history, stored, before_ms):
+            if problem := _check(archive, newest, now):
+                unreadable[newest.name] = problem
+            else:
+                trusted.add(newest.name)
     return unreadable
 
 

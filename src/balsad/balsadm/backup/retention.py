@@ -13,7 +13,7 @@ that point-in-time recovery needs within `keep.changes` are kept whatever the ot
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -154,9 +154,13 @@ def _expired_records(stored: StoredTimeline, before_ms: int) -> list[Record]:
     return [record for record in records if record.time_ms < before_ms]
 
 
-def remove_expired_segments(target: Target, history: ClusterHistory, before_ms: int) -> None:
-    """Raises Problem."""
+def remove_expired_segments(
+    target: Target, history: ClusterHistory, before_ms: int, unreadable: Collection[str] = ()
+) -> None:
+    """A timeline with one of the `unreadable` backups keeps its segments. Raises Problem."""
     for stored in history.timelines:
+        if any(backup.name in unreadable for backup in stored.backups):
+            continue
         store = open_for_writing(target, stored)
         store.remove(expired_segments(history, stored, before_ms))
         store.remove_records(_expired_records(stored, before_ms))

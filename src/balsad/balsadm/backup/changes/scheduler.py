@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import EVERYTHING, Archive
@@ -16,6 +17,7 @@ from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.verification import needs_verification
 from balsad.balsadm.backup.generations import OUTDATED
+from balsad.balsadm.backup.pruning import check_before_segments_expire
 from balsad.balsadm.backup.retention import remove_expired_segments
 from balsad.balsadm.backup.timelines.anchor import make_anchor
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
@@ -105,6 +107,7 @@ class Scheduler:
         """The recipients of this scheduler's last backup: another host with others must not cause endless backups."""
         self._is_stopped = False
         self._is_delete_refused = False
+        self._intact_backups: set[str] = set()
         self._next_backup_s = 0.0
         self._retry_s = self._timings.backup_retry_s
         self._wake = threading.Event()
@@ -217,7 +220,12 @@ class Scheduler:
             self._purge_s, whole = time.monotonic() + _PURGE_S, Archive(archive.target, EVERYTHING)
             history = self._load(whole)[0]
             archive.target.delete([item.name for item in whole.items if item.name.startswith(SUMMARIES)])
-        remove_expired_segments(archive.target, history, before_ms)
+        # The segments that lead to a backup within the window are kept, so that one need not be read.
+        recent = {base.name for own in history.timelines for base in own.bases if base.time_ms > before_ms}
+        trusted, now = self._intact_backups | recent, datetime.fromtimestamp(self._now_ms() / 1000, UTC)
+        unreadable = check_before_segments_expire(archive, history, before_ms, now, trusted)
+        self._intact_backups = trusted - recent
+        remove_expired_segments(archive.target, history, before_ms, unreadable)
 
     def _take_backup(self, before: StoredTimeline, cause: BackupCause) -> float:
         if self._is_stopped:

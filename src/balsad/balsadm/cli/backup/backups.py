@@ -532,7 +532,7 @@ def _prune(context: Context) -> None:
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))
         return
     history, before_ms = _prunable(context, load_catalog(archive)), int((now - keep.changes).timestamp() * 1000)
-    unreadable = unreadable or check_before_segments_expire(archive, history, before_ms, now)
+    unreadable = unreadable or check_before_segments_expire(archive, history, before_ms, now, set())
     _report_unreadable(context, unreadable, "error")
     if not unreadable:
         remove_expired_segments(archive.target, history, before_ms)

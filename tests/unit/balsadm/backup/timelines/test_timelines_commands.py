@@ -413,6 +413,20 @@ def test_prune_does_not_replace_segments_with_a_damaged_backup(world: World, etc
     assert codes == [1, 0]
 
 
+def test_an_archiver_does_not_replace_segments_with_a_damaged_backup(world: World, etcd: Member) -> None:
+    world.back_up("--keep-within=1h")
+    place = ([etcd.endpoint], DirectoryTarget(str(world.target)), world.directory)
+    with archiving(*place) as running:
+        running.wait_until_stored(etcd.put("archived", "1"))
+    damage_part(world, world.back_up())
+    time_beyond_the_tolerance()
+
+    with archiving(*place, keep_s=0.001, timings=replace(QUICK, backup_check_s=0.1)) as running:
+        running.wait_for(events.BackupNotDue, 3)
+
+    assert set(world.keys("latest")) == {b"base", b"archived"}
+
+
 def test_a_renamed_cluster_reads_its_timelines_but_does_not_prune_them(world: World, etcd: Member) -> None:
     world.back_up()
     world.back_up()
