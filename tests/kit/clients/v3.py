@@ -15,9 +15,12 @@ TIMEOUT_S = 30.0
 
 
 class V3:
-    """One channel to one member."""
+    """One channel to one member. `timeout_s` is the default deadline of its unary calls."""
 
-    def __init__(self, address: str, credentials: grpc.ChannelCredentials | None = None) -> None:
+    def __init__(
+        self, address: str, credentials: grpc.ChannelCredentials | None = None, timeout_s: float = TIMEOUT_S
+    ) -> None:
+        self._timeout_s = timeout_s
         options = [
             ("grpc.enable_http_proxy", 0),
             ("grpc.max_receive_message_length", -1),
@@ -31,14 +34,14 @@ class V3:
     def close(self) -> None:
         self.channel.close()
 
-    def call(self, method: str, request: Any, response: Any, timeout: float = TIMEOUT_S) -> Any:
+    def call(self, method: str, request: Any, response: Any, timeout: float | None = None) -> Any:
         """`method` is `Service/Name` of etcdserverpb."""
         stub = self.channel.unary_unary(
             f"/etcdserverpb.{method}",
             request_serializer=type(request).SerializeToString,
             response_deserializer=response.FromString,
         )
-        return stub(request, timeout=timeout)
+        return stub(request, timeout=self._timeout_s if timeout is None else timeout)
 
     def put(self, key: bytes, value: bytes, **fields: Any) -> rpc.PutResponse:
         return self.call("KV/Put", rpc.PutRequest(key=key, value=value, **fields), rpc.PutResponse)
@@ -126,8 +129,10 @@ class Watch:
 
 
 @contextlib.contextmanager
-def connect(address: str, credentials: grpc.ChannelCredentials | None = None) -> Iterator[V3]:
-    client = V3(address, credentials)
+def connect(
+    address: str, credentials: grpc.ChannelCredentials | None = None, timeout_s: float = TIMEOUT_S
+) -> Iterator[V3]:
+    client = V3(address, credentials, timeout_s)
     try:
         yield client
     finally:

@@ -34,8 +34,9 @@ VALUE = bytes(700_000)
 TIMEOUT_S = 600.0
 NAMES = ("m0", "m1", "m2")
 # The members share the machine with the load, which must not cause elections. The election timeout also sets the
-# request timeout, to 65 s: a busy machine needs over 15 s for the admitted writes, and only a lost one may time out.
-FLAGS = ("--heartbeat-interval=100", "--election-timeout=30000", f"--quota-backend-bytes={8 << 30}")
+# request timeout, to its maximum of 105 s: a busy machine needs over 30 s for the admitted writes, and only a lost one
+# may time out.
+FLAGS = ("--heartbeat-interval=100", "--election-timeout=50000", f"--quota-backend-bytes={8 << 30}")
 
 
 def listing(rnd: random.Random) -> rpc.RangeRequest:
@@ -92,7 +93,10 @@ def use_gateway(member: Member, method: str, **fields: bytes) -> list[str]:
 
 
 def operate(v3: V3, lease_id: int, compacts: bool) -> list[str]:
-    """The calls that diagnose or relieve an overload, on a connection that also carries a burst."""
+    """The calls that diagnose or relieve an overload, on a connection that also carries a burst.
+
+    They pass the queue of delayed requests, but those that need Raft still wait for the writes admitted before them.
+    """
     renew = v3.channel.stream_stream(
         "/etcdserverpb.Lease/LeaseKeepAlive",
         rpc.LeaseKeepAliveRequest.SerializeToString,
@@ -118,7 +122,7 @@ def overload(members: Cluster, seed: int) -> Counter[tuple[str, str]]:
     with contextlib.ExitStack() as stack:
         for number, name in enumerate(sorted(NAMES, key=leader.__ne__)):
             member, role = members.members[name], "leader" if name == leader else "follower"
-            v3 = stack.enter_context(connect(member.address))
+            v3 = stack.enter_context(connect(member.address, timeout_s=TIMEOUT_S))
             for key in range(number, KEYS, len(NAMES)):
                 v3.put(b"large/%02d" % key, VALUE)
             for size, count in ((100, 500), (15_000, 1000), (700_000, 100)):
