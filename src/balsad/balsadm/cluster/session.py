@@ -118,7 +118,7 @@ class ClusterSession:
         reads = self.call(read_at_each(anonymous))
         name, user = self.connection.label, self.connection.user_name
         if Read.SERVED in reads and problem.id == "no-answer":
-            return Problem("login-slow", seconds=f"{self.timeout_s:g}", name=name, user=user)
+            return Problem("login-slow", seconds=f"{self.connection.dial_timeout_s:g}", name=name, user=user)
         return (
             Problem("no-login", name=name, user=user)
             if Read.NO_LEADER in reads and Read.SERVED not in reads

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
+import re
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +17,7 @@ from balsad.balsadm.invocation.subcommand import CONNECTION, run_balsadm
 from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.ctl.console import Console
+from balsad.server.auth import passwords
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -21,7 +25,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 @pytest.fixture(scope="module")
 def with_users() -> Iterator[str]:
     """The address of a member that knows root and ann, who may do nothing."""
-    with Member() as member:
+    with Member("--bcrypt-cost=4") as member:
 
         async def work(client: Client) -> None:
             for name in ("root", "ann"):
@@ -49,6 +53,19 @@ def test_a_rejected_user_is_reported(
 
     assert result.error.startswith(said)
     assert (result.code, result.out, result.error.count("\n")) == (2, "", 1)
+
+
+def test_the_advice_for_a_slow_login_works(with_users: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    check = passwords.bcrypt.checkpw
+    monkeypatch.setattr(passwords.bcrypt, "checkpw", lambda *arguments: time.sleep(2) or check(*arguments))
+    command = ("get", "key", f"--endpoints={with_users}", "--user=root:secret", "--dial-timeout=100ms")
+
+    error = balsadm(*command).error
+    advised = re.findall(r"--\S+ \d+s", error)[-1].split()
+
+    assert json.loads(balsadm(*command, *advised, "-w", "json").out)["findings"][0]["id"] == "no-key"
+    assert "0.1 s" in error
 
 
 def test_a_missing_certificate_is_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -239,7 +239,7 @@ def test_cluster_add_warns_of_credentials_that_cannot_back_up(config):
         await client.auth.user_grant_role("root", "root")
         await client.auth.enable()
 
-    with Member() as member:
+    with Member("--bcrypt-cost=4") as member:
         member.call(enable)
         for user, expected in (("root", ["password-not-saved"]), ("app", ["password-not-saved", "backup-access"])):
             flags = (f"--endpoints={member.endpoint}", f"--user={user}:password", "--command-timeout=60s")

@@ -56,7 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.user": "User for authentication, as NAME or NAME:PASSWORD",
     "flag.password": "The user's password",
     "flag.insecure-skip-tls-verify": "Accept any server certificate (for tests only)",
-    "flag.dial-timeout": "Timeout for connecting to a member",
+    "flag.dial-timeout": "Timeout for connecting and logging in to a member",
     "flag.command-timeout": "Timeout for a short request",
     "flag.discovery-srv": "Look up the endpoints in this domain's SRV records",
     "flag.write-out": "Output format: simple, json or table",

@@ -11,7 +11,7 @@ TEXTS: Final[dict[str, str]] = {
     "detected.certificates": "Using the TLS files of the member on {host}. They are held only in the memory of this command. To use others, pass --cacert, --cert and --key.",
     "problem.several-local-clusters": "This machine has members of several etcd clusters, so none was selected and nothing was changed. Select one by its endpoints:\n{listing}",
     "problem.endpoints-of-two-clusters": "These endpoints belong to different clusters: {listing}. Nothing was saved. Pass only the endpoints of one cluster.",
-    "problem.login-slow": "The login of {user} to {name} took longer than {seconds} s, although the cluster serves reads. A password check is slow with a high --bcrypt-cost or a busy CPU. To wait longer, pass --command-timeout 30s.",
+    "problem.login-slow": "The login of {user} to {name} took longer than {seconds} s, although the cluster serves reads. A password check is slow with a high --bcrypt-cost or a busy CPU. To wait longer, pass --dial-timeout 30s.",
     "problem.address-flag": "Invalid value `{text}`: expected --address NAME=ADDRESS, with a member's name and the IP address or name of its host.",
     "problem.loss-not-chosen": "This repair loses writes, or cannot show that it loses none. --yes does not accept that by itself, so this step changed nothing. To accept it, name the repair:",
     "problem.source-unused": "The cluster is healthy, so --from {source} was not used. `balsadm restore` replaces the data of a healthy cluster.",

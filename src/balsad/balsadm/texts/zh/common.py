@@ -56,7 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.user": "用于认证的用户，格式为 NAME 或 NAME:PASSWORD",
     "flag.password": "用户的密码",
     "flag.insecure-skip-tls-verify": "不校验服务端证书（仅用于测试）",
-    "flag.dial-timeout": "连接成员的超时时间",
+    "flag.dial-timeout": "连接并登录成员的超时时间",
     "flag.command-timeout": "短请求的超时时间",
     "flag.discovery-srv": "从该域名的 SRV 记录查找成员地址",
     "flag.write-out": "输出格式：simple、json 或 table",
