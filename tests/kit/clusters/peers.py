@@ -189,6 +189,8 @@ async def end(
     **timeouts: float,
 ) -> AsyncIterator[End]:
     """A transport that serves on a free port, without raft behind it. `timeouts`: see PeerTransport."""
+    # A dial that times out may have opened a stream. Its messages are lost, and no raft sends them again.
+    timeouts = {"dial_timeout_s": WAIT_S, **timeouts}
     sock = bound()
     url = url_of(sock, "http" if tls is None else "https")
     inbox, pages = Inbox(), Pages()
