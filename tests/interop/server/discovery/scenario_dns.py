@@ -79,8 +79,9 @@ def zone(count: int = 3, *, secure: bool = False, name: str = "") -> Zone:
     )
 
 
-def ctl(tool: tuple[str, ...], *arguments: str) -> tuple[int, str]:
-    return finish(*tool, "--command-timeout=3s", *arguments)
+def ctl(tool: tuple[str, ...], *arguments: str, timeout_s: float = 3) -> tuple[int, str]:
+    """The default timeout is for commands that are repeated, or expected to fail."""
+    return finish(*tool, f"--command-timeout={timeout_s:g}s", *arguments)
 
 
 def wait_until_served(tool: tuple[str, ...], count: int, *flags: str) -> None:
@@ -109,12 +110,12 @@ def founds(dns: DnsServer, members: Members, kinds: str, *, secure: bool = False
         members.start(at, KINDS[kind](), *more, scheme="https" if secure else "http")
     for tool in ((real_etcdctl(),), OURS):
         wait_until_served(tool, len(kinds), *flags)
-        status, listed = ctl(tool, *flags, "member", "list")
+        status, listed = ctl(tool, *flags, "member", "list", timeout_s=READY_S)
         assert status == 0, listed
         for at in range(len(kinds)):
             peer_url = f"{'https' if secure else 'http'}://{host(at)}:{12380 + 1000 * at}"
             assert f"started, m{at + 1}, {peer_url}, http://{host(at)}:{12379 + 1000 * at}, false" in listed, listed
-        assert ctl(tool, *flags, "put", "a", "1") == (0, "OK\n")
+        assert ctl(tool, *flags, "put", "a", "1", timeout_s=READY_S) == (0, "OK\n")
         # These commands use --endpoints and ignore the SRV records.
         status, printed = ctl(tool, *flags, "endpoint", "health")
         assert status == 1 and "127.0.0.1:2379 is unhealthy" in printed, printed

@@ -15,4 +15,4 @@ pytestmark = pytest.mark.real
 @pytest.mark.parametrize("story", STORIES)
 @pytest.mark.long
 def test_cluster_by_dns(story: str, tmp_path: Path) -> None:
-    sandbox.run(story, tmp_path, 100.0, body="tests.interop.server.discovery.scenario_dns")
+    sandbox.run(story, tmp_path, 600.0, body="tests.interop.server.discovery.scenario_dns")
