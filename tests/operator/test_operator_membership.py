@@ -22,6 +22,7 @@ def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tm
     play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)
 
 
+@pytest.mark.timeout(1600)
 def test_a_rebuild_and_a_restore_at_new_addresses_are_killed_at_each_step(tmp_path: Path) -> None:
     play(SCENARIOS, "majority_lost_killed+restore_killed", tmp_path)
 
