@@ -73,6 +73,15 @@ def _restore_log_level():
         logger.setLevel(level)
 
 
+def pytest_configure(config: pytest.Config) -> None:
+    """Linux can divide the CPU by session, and each member has its own. In a shared one, the workers would starve.
+
+    Ctrl+C then reaches a worker only through xdist, after five seconds. Runs without the long tests do not need this.
+    """
+    if tiers.LONG and hasattr(config, "workerinput"):
+        os.setsid()
+
+
 def pytest_collection(session: pytest.Session) -> None:
     """In a full run, each worker first compiles a share of the test files. Otherwise each would compile them all."""
     worker = getattr(session.config, "workerinput", None)
