@@ -21,6 +21,8 @@ class Timing:
     """How long a wait lasts before it is announced."""
     settle_s: float = 15.0
     """How long a check waits for an election or a reconnect to finish."""
+    crash_s: float = 5.0
+    """How long a process that does not respond must run before a plan assumes that it may serve other clients."""
     wait_s: float = 120.0
     """How long a step waits for the cluster, unless the command has --timeout."""
 

@@ -6,7 +6,9 @@ Each test changes the cluster behind balsadm's back: before a command, at its pr
 from __future__ import annotations
 
 import json
+import os
 import shutil
+import signal
 import subprocess
 import sys
 from contextlib import closing
@@ -18,6 +20,7 @@ import pytest
 from balsad.balsadm.base import journal
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover import rebuild_goal
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
@@ -203,6 +206,25 @@ def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
     run("recover resume")
 
     assert value_at(single[0], "key") == "later"
+
+
+def test_a_silent_member_counts_as_serving_only_if_it_keeps_running(single, monkeypatch):
+    kill_before_step(3, f"restore {save_snapshot(single, 'a.db')}")
+    single[0].start()
+    single.wait()
+    os.kill(int(single[0].pid_path.read_text()), signal.SIGSTOP)
+    monkeypatch.setattr(TIMING, "crash_s", 0.5)
+    assert run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
+
+    read_pid = Supervisor.pid
+
+    def crash_once_seen(supervisor):
+        pid = read_pid(supervisor)
+        single[0].kill()
+        return pid
+
+    monkeypatch.setattr(Supervisor, "pid", crash_once_seen)
+    assert not run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
 
 
 def test_a_resumed_restore_asks_before_it_loses_more_writes(single):

@@ -12,13 +12,17 @@ All methods raise Problem.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+import time
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import compress
 from typing import Final
 
 from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -77,6 +81,8 @@ class DataGate:
         self._journal = journal
         self._output = output
         self._was_serving = False
+        self._lasting: set[tuple[str, str]] = set()
+        """The members and IDs of silent processes that were seen to keep running."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())
@@ -210,18 +216,28 @@ class DataGate:
         if not any(pids) and all(supervisor_of(host).starts_stored_settings for host in hosts):
             return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]
-        running = {(response.cluster_id, response.told_by) for response in self._cluster.memberships(urls)}
-        running |= {
-            (f"{log.cluster_id:x}", f"{log.member_id:x}") for log, pid in zip(positions, pids, strict=True) if pid
-        }
+        responses = self._cluster.memberships(urls)
+        answering = {response.source for response in responses}
+        processes = {host.name: pid for host, pid in zip(hosts, pids, strict=True) if pid}
+        silent = [host for host in hosts if host.name in processes and answering.isdisjoint(host.client_urls)]
+        serving = _with_majority(positions, responses, processes)
+        if serving == _with_majority(positions, responses, processes.keys() - {host.name for host in silent}):
+            return serving
+        crashes = on_all(silent, lambda host: self._crashes(host, processes[host.name]))
+        crashed = {host.name for host in compress(silent, crashes)}
+        return _with_majority(positions, responses, processes.keys() - crashed)
 
-        def serves(position: DataPosition, pid: str) -> bool:
-            if not position.cluster_id:
-                return bool(pid)
-            count = sum(cluster_id == f"{position.cluster_id:x}" for cluster_id, _ in running)
-            return count >= quorum_of(len(position.voters) or len(hosts))
-
-        return [position for position, pid in zip(positions, pids, strict=True) if serves(position, pid)]
+    def _crashes(self, host: MemberHost, pid: str) -> bool:
+        """Whether the process ends soon. In a crash loop a member has one now and then, but never serves."""
+        deadline = time.monotonic() + TIMING.crash_s
+        while (host.name, pid) not in self._lasting:
+            if supervisor_of(host).pid() != pid:
+                return True
+            if time.monotonic() > deadline:
+                self._lasting.add((host.name, pid))
+            else:
+                time.sleep(TIMING.poll_s)
+        return False
 
     def _report(self, assessment: _Assessment) -> None:
         output, lost = self._output, assessment.lost
@@ -251,6 +267,22 @@ class DataGate:
             output.say("state-loss.leases", members=", ".join(names))
         if lost.keys_only:
             output.say("state-loss.uncompared", members=", ".join(lost.keys_only))
+
+
+def _with_majority(
+    positions: Sequence[DataPosition], responses: Sequence[Membership], running: Collection[str]
+) -> list[DataPosition]:
+    """The members of clusters of which a majority responds or is `running`. One of an unknown cluster may be alone."""
+    alive = {(response.cluster_id, response.told_by) for response in responses}
+    alive |= {(f"{log.cluster_id:x}", f"{log.member_id:x}") for log in positions if log.name in running}
+
+    def serves(position: DataPosition) -> bool:
+        if not position.cluster_id:
+            return position.name in running
+        count = sum(cluster_id == f"{position.cluster_id:x}" for cluster_id, _ in alive)
+        return count >= quorum_of(len(position.voters) or len(positions))
+
+    return list(filter(serves, positions))
 
 
 def _without_log(positions: Sequence[DataPosition]) -> list[str]:
