@@ -181,7 +181,8 @@ class DataGate:
         if any(are_placed):
             unexamined = self._announced.unexamined
         elif not kept.is_complete(positions):
-            unexamined = [*displacement.absent, *(log.name for log in unread), *_without_log(kept.witnesses(positions))]
+            without_log = _without_log(kept.witnesses(positions), hosts)
+            unexamined = [*displacement.absent, *(log.name for log in unread), *without_log]
         uncompared = [name for name in self._announced.uncompared if name not in names]
         uncompared += [
             log.name for log in positions if kept.history(log) is Match.UNKNOWN and log.name not in unexamined
@@ -285,9 +286,11 @@ def _with_majority(
     return list(filter(serves, positions))
 
 
-def _without_log(positions: Sequence[DataPosition]) -> list[str]:
+def _without_log(positions: Sequence[DataPosition], hosts: Sequence[MemberHost]) -> list[str]:
     """The voters of the most advanced log that have no log of its history here, or else all examined members."""
     newest = max(positions, key=lambda log: (log.has_writes, log.term, log.index))
     found = {f"{log.member_id:x}" for log in positions if log.cluster_id == newest.cluster_id and log.term > 1}
-    names = [member.name or member.id for member in newest.members if member.id in newest.voters - found]
+    by_urls = {frozenset(host.peer_urls): host.name for host in hosts if host.peer_urls}
+    missing = [member for member in newest.members if member.id in newest.voters - found]
+    names = [member.name or by_urls.get(frozenset(member.peer_urls), member.id) for member in missing]
     return names or [log.name for log in positions if not log.has_log] or [log.name for log in positions]
