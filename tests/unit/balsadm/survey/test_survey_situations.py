@@ -4,10 +4,12 @@ import itertools
 import shlex
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cli.diagnosis.doctor import say_state
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
@@ -42,6 +44,7 @@ STATES = {
 }
 OTHER_STATES = {
     "refused": (Health.STOPPED, replace(STATES["denied"][1], is_refused=True)),
+    "firewalled": (Health.STOPPED, replace(EXAMINED, is_running=True)),
     "unvisited": (Health.STOPPED, HostEvidence()),
     "failed": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, has_failed=True)),
     "misconfigured": (
@@ -102,6 +105,15 @@ def survey(*states, **fields):
     ahead = (member for member in members if member.host.revision == 500)
     fields.setdefault("copies", tuple(copy(CopyKind.MEMBER, member.name, 500) for member in ahead))
     return Facts(now=1000.0, state=state, members=tuple(members), **fields)
+
+
+@pytest.mark.parametrize(("second", "text_id"), [("firewalled", "status.unknown"), ("stopped", "status.no-leader")])
+def test_a_running_majority_that_refuses_connections_may_serve_others(second, text_id):
+    context = Mock()
+
+    say_state(context, SimpleNamespace(members=[], facts=survey("damaged", second, "firewalled")))
+
+    assert context.output.say_in.call_args.args[1] == text_id
 
 
 def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():
@@ -341,6 +353,7 @@ EXAMPLES = [
     (survey("up", "up", "rekeyed"), "changed-key", "ssh-keygen -R host"),
     (survey("up", "up", "k3s"), "unmanaged", "start it"),
     (survey("up", "up", "cut-off"), "partitioned", "curl -vk --max-time 5 https://10.0.0.3:2380/version"),
+    (survey("up", "up", "firewalled"), "not-listening", "curl -vk --max-time 5 https://10.0.0.3:2379/version"),
     (survey("off", "off"), "out-of-reach", "recover --address m1=ADDRESS,m2=ADDRESS"),
     (survey("up", "off", "off"), "majority-absent", "recover quorum --gone m2,m3"),
     (survey("up", "off", "blank"), "majority-absent", "recover --gone m2,m3"),

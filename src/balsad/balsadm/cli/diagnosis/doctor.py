@@ -16,7 +16,9 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.survey.conditions import Answers, Condition
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
+from balsad.balsadm.survey.table.case import Case
 
 _STATE_COLORS: Final = {
     ClusterState.HEALTHY: Color.GOOD,
@@ -70,6 +72,8 @@ def say_state(context: Context, report: Report) -> None:
     """The verdict on the cluster, in one sentence."""
     health, summary = cluster_health(report.members), cluster_status(report.members)
     state = report.facts.state or health.state
+    if state is ClusterState.NO_QUORUM and Case(report.facts, Answers()).have_quorum(Condition.NOT_LISTENING):
+        state = ClusterState.UNKNOWN  # a firewall may reject only this machine
     context.output.say_in(
         _STATE_COLORS.get(state, Color.ERROR),
         f"status.{state}",

@@ -302,17 +302,18 @@ def _running_but_failing(case: Case, member: MemberFacts, condition: Condition) 
     if condition is Condition.LAGGING:
         return Situation(id=SituationId.LAGGING, members=names, command="balsadm top --once")
     if condition is Condition.NOT_LISTENING:
-        return Situation(id=SituationId.NOT_LISTENING, members=names, command=member.host.log_command or _probe(member))
+        command = member.host.log_command or _probe(member.client_urls or member.peer_urls)
+        return Situation(id=SituationId.NOT_LISTENING, members=names, command=command)
     if member.health is Health.ACCESS_DENIED:
         command = case.facts.etcdctl("endpoint", "status", endpoints=member.client_urls[:1])
         return Situation(id=SituationId.ACCESS_DENIED, members=names, command=command)
     if condition is Condition.REJECTING or member.host.logs_rejection:
         return Situation(id=SituationId.REJECTED, members=names, command="balsadm certs")
-    return Situation(id=SituationId.PARTITIONED, members=names, command=_probe(member))
+    return Situation(id=SituationId.PARTITIONED, members=names, command=_probe(member.peer_urls or member.client_urls))
 
 
-def _probe(member: MemberFacts) -> str:
-    return url_test_command(next(iter((*member.peer_urls, *member.client_urls)), "URL"))
+def _probe(urls: Sequence[str]) -> str:
+    return url_test_command(next(iter(urls), "URL"))
 
 
 def url_test_command(url: str) -> str:

@@ -114,7 +114,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.keep": "History to keep: `all`, or a duration such as 10m (Kubernetes clusters only); otherwise none",
     "column.log": "log (term:entry)",
     "column.written": "last written",
-    "quorum.lost": "{name} has no quorum.",
+    "quorum.lost": "{name} has no quorum that is visible from here.",
     "rebuild.survivors": "Surviving data:",
     "rebuild.taken": "source",
     "rebuild.unreadable": "cannot be read: {reason}",

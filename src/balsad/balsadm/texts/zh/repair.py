@@ -114,7 +114,7 @@ TEXTS: Final[dict[str, str]] = {
     "flag.keep": "保留的历史：`all`，或 10m 之类的时长（仅限 Kubernetes 集群）；不指定则不保留",
     "column.log": "日志（任期:条目）",
     "column.written": "最后写入",
-    "quorum.lost": "{name} 没有多数派。",
+    "quorum.lost": "从本机看，{name} 没有多数派。",
     "rebuild.survivors": "幸存的数据：",
     "rebuild.taken": "数据源",
     "rebuild.unreadable": "无法读取：{reason}",
