@@ -13,7 +13,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.endpoints-of-two-clusters": "These endpoints belong to different clusters: {listing}. Nothing was saved. Pass only the endpoints of one cluster.",
     "problem.login-slow": "The login of {user} to {name} took longer than {seconds} s, although the cluster serves reads. A password check is slow with a high --bcrypt-cost or a busy CPU. To wait longer, pass --dial-timeout 30s.",
     "problem.address-flag": "Invalid value `{text}`: expected --address NAME=ADDRESS, with a member's name and the IP address or name of its host.",
-    "problem.loss-not-chosen": "This repair loses writes, or cannot show that it loses none. --yes does not accept that by itself, so this step changed nothing. To accept it, name the repair:",
+    "problem.loss-not-chosen": "This repair loses writes, or cannot show that it loses none. --yes does not accept that by itself, so this step changed nothing. To accept it, run the repair by its own name.",
     "problem.source-unused": "The cluster is healthy, so --from {source} was not used. `balsadm restore` replaces the data of a healthy cluster.",
     "cluster.silent-endpoints": "No response from {endpoints}. The saved endpoints are those of the member list.",
     "cluster.next-down": "The cluster does not respond. To repair it: balsadm -C {name} recover",

@@ -13,7 +13,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.endpoints-of-two-clusters": "这些端点属于不同的集群：{listing}。未保存任何内容。请只指定一个集群的端点。",
     "problem.login-slow": "{user} 登录 {name} 的时间超过了 {seconds} 秒，但集群可以处理读请求。--bcrypt-cost 较高或 CPU 繁忙时，密码校验会变慢。如需等待更久，请指定 --dial-timeout 30s。",
     "problem.address-flag": "无效的值 `{text}`：应为 --address NAME=ADDRESS，即成员名称及其主机的 IP 地址或主机名。",
-    "problem.loss-not-chosen": "此修复会丢失写入，或无法证明不会丢失。仅凭 --yes 不会接受这种情况，因此这一步未做任何更改。如要接受，请明确指定修复命令：",
+    "problem.loss-not-chosen": "此修复会丢失写入，或无法证明不会丢失。仅凭 --yes 不会接受这种情况，因此这一步未做任何更改。如要接受，请明确指定修复命令。",
     "problem.source-unused": "集群健康，因此未使用 --from {source}。如要替换健康集群的数据，请使用 `balsadm restore`。",
     "cluster.silent-endpoints": "{endpoints} 没有响应。保存的端点取自成员列表。",
     "cluster.next-down": "集群没有响应。修复：balsadm -C {name} recover",
