@@ -59,10 +59,10 @@ test: $(VENV)/.ready
 
 quick: WORKERS = 3
 quick: $(VENV)/.ready
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not real and not slow' tests/unit tests/scenarios $(ARGS)
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not real and not slow' tests/unit tests/unit/scenarios $(ARGS)
 
 etcds judges: $(VENV)/.ready
-	$(BIN)/python -m tests.judges $(ARGS)
+	$(BIN)/python -m tests.kit.judges $(ARGS)
 
 lint: $(VENV)/.ready
 	$(BIN)/ruff check
@@ -85,7 +85,7 @@ dist: $(VENV)/.ready
 	$(BIN)/python -m tools.release $(ARGS)
 
 dist-test: $(VENV)/.ready
-	BALSAD_LONG=1 $(BIN)/python -m pytest tests/dist $(ARGS)
+	BALSAD_LONG=1 $(BIN)/python -m pytest tests/e2e/dist $(ARGS)
 
 # The sed command gives the messages their own descriptor pool and removes the check for one exact protobuf version.
 proto: $(VENV)/.ready

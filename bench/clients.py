@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.contenders import etcd
-from tests.judges import cache
+from tests.kit.judges import cache
 from tests.kit.processes.servers import start
 
 CALLS_SCRIPT: Final = Path(__file__).with_name("client_calls.py")

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bench.connection import LoadError
-from tests.judges import newest
+from tests.kit.judges import newest
 from tests.kit.processes.servers import Program
-from tests.real import real_etcd, real_etcdutl
+from tests.kit.real import real_etcd, real_etcdutl
 
 ROOT = Path(__file__).resolve().parent.parent
 UNCOMPILED = "uncompiled"

@@ -24,7 +24,7 @@ from bench.settings import Cell, Settings
 from bench.thresholds import Thresholds
 from bench.workloads import RANGE, large_key, revision
 from tests.kit.processes.servers import Member, clean_environment
-from tests.real import real_etcdctl, real_etcdutl
+from tests.kit.real import real_etcdctl, real_etcdutl
 
 GROUP: Final = "large"
 ROUNDS_MAX: Final = 3

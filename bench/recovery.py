@@ -27,8 +27,8 @@ from bench.connection import LoadError
 from bench.contenders import COMPILED, ROOT, UNCOMPILED
 from bench.recovery_cost import Cost, measure_command, print_result
 from bench.recovery_site import DATA_DIR, Site, open_site, serves_at, write_snapshot
-from tests.judges import newest
 from tests.kit.hosts.systemd_hosts import SystemdHost
+from tests.kit.judges import newest
 from tests.kit.processes import sandbox
 
 ROWS: Final = ("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage")

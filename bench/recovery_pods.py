@@ -28,7 +28,7 @@ from bench.connection import LoadError
 from bench.contenders import ROOT
 from bench.recovery_cost import Cost, measure_command
 from bench.recovery_site import LAST_KEY, serves_at, values
-from tests import judges
+from tests.kit import judges
 from tests.kit.pods.cluster import HELPER_IMAGE, PodCluster, pod_cluster
 from tests.kit.pods.kubernetes import running_node
 from tests.kit.waiting import wait_for_success, wait_until

@@ -54,11 +54,11 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 STARTED_FIRST = (
-    "tests/interop/balsadm/",
-    "tests/interop/ctl/",
-    "tests/nemesis/",
-    "tests/operator/",
-    "tests/simulation/",
+    "tests/integration/balsadm/",
+    "tests/integration/ctl/",
+    "tests/robustness/nemesis/",
+    "tests/e2e/operator/",
+    "tests/robustness/simulation/",
 )
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""
 
@@ -97,7 +97,7 @@ def pytest_collection(session: pytest.Session) -> None:
 def is_scenario(item: pytest.Item) -> bool:
     """These take minutes and share no fixture, so they are dealt to the workers in turn."""
     return (
-        item.nodeid.startswith("tests/operator/")
+        item.nodeid.startswith("tests/e2e/operator/")
         and bool(item.get_closest_marker("long"))
         and not tiers.skip_reason(item)
     )

@@ -1,7 +1,7 @@
 """What a build produces when it cannot compile, and how the result identifies itself.
 
 For successful compilation see .ci/smoke; for complete installations,
-tests/interop/packaging/test_interop_installed.
+tests/e2e/packaging/test_interop_installed.
 """
 
 from __future__ import annotations

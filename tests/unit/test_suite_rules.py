@@ -193,7 +193,7 @@ def test_the_skip_summary_stays_short():
 @pytest.mark.long
 @pytest.mark.skipif(is_compiled(), reason="compiled modules are accepted")
 def test_a_run_for_the_compiled_build_refuses_pure_python():
-    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--compiled", "tests/smoke"]
+    command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "--compiled", "tests/integration/smoke"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == pytest.ExitCode.USAGE_ERROR
     assert "balsad.base.wire" in done.stderr

@@ -1,7 +1,7 @@
 """The kinds of certificates that operators use, each with the verdict of Go's crypto/x509.
 
 A kind is the chain that one side presents and the CA file of the other side. `as_client` and `as_server` are the
-verdicts, which tests/interop/server/transport/test_interop_certificates.py confirms with the real etcd.
+verdicts, which tests/integration/server/transport/test_interop_certificates.py confirms with the real etcd.
 """
 
 from __future__ import annotations

@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 import grpc
 
 from balsad.server.proto import rpc_pb2
+from tests.kit.real import real_etcd
 from tests.kit.waiting import wait_for_success
-from tests.real import real_etcd
 
 M = TypeVar("M")
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.judges import judge
+from tests.kit.judges import judge
 from tests.kit.waiting import wait_until
 
 

@@ -14,8 +14,8 @@ import pytest
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.settling import TIMING_FLAGS, wait_until_settled
 from tests.kit.processes.servers import HeldPort, Member, Program, fetch, run_tool
+from tests.kit.real import real_etcdctl
 from tests.kit.waiting import wait_until
-from tests.real import real_etcdctl
 
 READY_S = 120.0
 ADDED_AT_ONCE = "--strict-reconfig-check=false"

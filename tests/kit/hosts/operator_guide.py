@@ -24,8 +24,8 @@ from tests.kit.hosts.network import Network
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.servers import START_S, STOP_S, balsad, clean_environment, log_tail, member_flags
+from tests.kit.real import etcdctl_34, real_etcdctl
 from tests.kit.waiting import wait_until
-from tests.real import etcdctl_34, real_etcdctl
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.hosts.network import Network
 from tests.kit.processes.failures import describe
 from tests.kit.processes.sandbox import ROOT

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.certs.pki import CLIENT, Pki, key_pem
 from tests.kit.hosts.systemd_hosts import systemd_hosts
 from tests.kit.installations.catalog import INSTALLATIONS

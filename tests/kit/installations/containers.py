@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.installations.services import UNIT, Installation, environment_file, unit_file, variable
 
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"

@@ -20,5 +20,5 @@ def pytest_runtest_teardown(item):
     servers = list(filter(_STARTS_SERVER.search, started.take_commands()))
     result = yield
     if servers and item.nodeid.startswith("tests/unit/"):
-        pytest.fail(f"a unit test started a server; move it to tests/interop: {servers[0]}", pytrace=False)
+        pytest.fail(f"a unit test started a server; move it to tests/integration: {servers[0]}", pytrace=False)
     return result

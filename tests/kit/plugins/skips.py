@@ -17,7 +17,7 @@ EXPECTED = (
     r"^root may write anywhere",  # CI runs as root
     r"^etcdctl 3\.5 is there to compare with",  # a fallback for machines without that reference binary
     r"BALSAD_RAFT_CASES",  # etcd's raft test data is not part of this repository
-    r"^Kubernetes' tests are not built",  # a large Go build, made by hand: python -m tests.judges kubernetes
+    r"^Kubernetes' tests are not built",  # a large Go build, made by hand: python -m tests.kit.judges kubernetes
     r"^this machine has no IPv6",
     r"^the name of this machine is no loopback address",
     r"^compiled modules ",  # tests that replace a part of a compiled module; they run on the pure Python build

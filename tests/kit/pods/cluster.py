@@ -18,7 +18,7 @@ from pathlib import Path
 
 import yaml
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.certs.authority import Authority
 from tests.kit.pods import images
 from tests.kit.pods.kubernetes import HERE, SERIES, changes, items, kubectl

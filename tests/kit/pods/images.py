@@ -9,7 +9,7 @@ import sysconfig
 import tempfile
 from pathlib import Path
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.pods.kubernetes import HERE
 from tests.kit.processes.sandbox import ROOT
 

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests import judges
+from tests.kit import judges
 from tests.kit.processes import sandbox
 from tests.kit.processes.servers import clean_environment
 

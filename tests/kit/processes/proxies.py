@@ -10,8 +10,8 @@ from typing import TypeVar
 
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.servers import HeldPort, Program, clean_environment, fetch, programs, read_metric, run_tool
+from tests.kit.real import real_etcdctl
 from tests.kit.waiting import wait_until
-from tests.real import real_etcdctl
 
 START_S = 120.0
 T = TypeVar("T")

@@ -1,7 +1,7 @@
 """A sandbox for a test: network, mount and PID namespaces that disappear with the test.
 
-`run(name, folder)` starts `python -m tests.nemesis.scenario_runner name folder` (or another module) as PID 1 of the
-new namespaces. There it can cut links, fill disks and kill processes without any effect outside.
+`run(name, folder)` starts `python -m tests.robustness.nemesis.scenario_runner name folder` (or another module) as PID 1
+of the new namespaces. There it can cut links, fill disks and kill processes without any effect outside.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ def why_not() -> str:
     return ""
 
 
-def run(name: str, folder: Path, seconds: float, body: str = "tests.nemesis.scenario_runner") -> None:
+def run(name: str, folder: Path, seconds: float, body: str = "tests.robustness.nemesis.scenario_runner") -> None:
     """Run the scenarios `name` (comma-separated) of the module `body`. Its exit status fails or skips the test."""
     reason = why_not()
     if reason:

@@ -27,11 +27,11 @@ from typing import Any
 import pytest
 
 from balsad.testing import ports
-from tests.judges import judge, release
 from tests.kit.clusters.settling import is_serving, wait_until_settled
+from tests.kit.judges import judge, release
 from tests.kit.processes.fork_server import launch, run
 from tests.kit.processes.variants import soak_except
-from tests.real import OLD, etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
+from tests.kit.real import OLD, etcd_34, real_etcd, real_etcdctl, real_etcdutl, real_release
 
 # A busy machine may take so long.
 START_S = 120.0

@@ -6,8 +6,8 @@ import subprocess
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.judges import judge
 from tests.kit.installations.cluster import WATCHED, client_url, installed_cluster, peer_url
+from tests.kit.judges import judge
 from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
 from tests.kit.random_operator.oracle import Process

@@ -22,8 +22,8 @@ from balsad.errors import RequestError
 from balsad.server.proto import rpc_pb2
 from balsad.server.storage import StorageError
 from balsad.testing import Cluster, Member, open_client
-from tests.dist import containers
-from tests.real import etcd_351
+from tests.e2e.dist import containers
+from tests.kit.real import etcd_351
 
 pytestmark = pytest.mark.slow
 

@@ -1,7 +1,7 @@
 // Command objects generates test data: each object of a YAML file as Kubernetes stores it in etcd, with the YAML that
 // kubectl prints for it.
 //
-//	go run ./objects objects/objects.yaml ../../tests/unit/balsadm/k8s/objects.json
+//	go run ./objects objects/objects.yaml ../../tests/kit/balsadm/objects.json
 package main
 
 import (

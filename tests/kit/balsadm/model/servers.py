@@ -14,10 +14,10 @@ from balsad.errors import RequestError
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.testing.member import Member
-from tests.judges import judge
+from tests.kit.judges import judge
 from tests.kit.processes.servers import clean_environment
+from tests.kit.real import etcd_351
 from tests.kit.waiting import TIMEOUT_S, wait_for_success
-from tests.real import etcd_351
 
 
 class Server:

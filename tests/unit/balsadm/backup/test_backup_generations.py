@@ -1,7 +1,6 @@
 """One current policy, and guards that know each other."""
 
 import socket
-from pathlib import Path
 
 import pytest
 
@@ -26,9 +25,10 @@ from balsad.balsadm.backup.protection.publication import Publication, published
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.problem import Problem
 from tests.kit.balsadm.model.store import MemoryTarget
+from tests.kit.samples import FORMAT_SAMPLES
 
 OLD, NEW = {"recipients": ["age1old"]}, {"recipients": ["age1new"], "every": "6h"}
-SAMPLE = Path(__file__).with_name("samples") / "generation"
+SAMPLE = FORMAT_SAMPLES / "backup" / "generation"
 NOW = 1_800_000_000.0
 
 

@@ -16,11 +16,9 @@ from balsad.client import Client, compare, put_request
 from balsad.client.loops import sleep
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
+from tests.kit.samples import KUBERNETES_OBJECTS
 
-VALUES = {
-    sample["kind"]: base64.b64decode(sample["value"])
-    for sample in json.loads((Path(__file__).parents[1] / "k8s" / "objects.json").read_text())
-}
+VALUES = {sample["kind"]: base64.b64decode(sample["value"]) for sample in json.loads(KUBERNETES_OBJECTS.read_text())}
 ENCRYPTED = b"k8s:enc:aescbc:v1:key1:\x01\x02"
 KEYS = {
     "/registry/minions/quay-1": VALUES["Node"],

@@ -25,9 +25,10 @@ from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.guard_process import guard_context
+from tests.kit.samples import FORMAT_SAMPLES
 
 pytest.importorskip("pyrage")
-SAMPLE = Path(__file__).parents[1] / "backup" / "samples" / "policy"
+SAMPLE = FORMAT_SAMPLES / "backup" / "policy"
 
 
 @pytest.fixture(scope="module")
@@ -247,7 +248,7 @@ def test_cluster_add_warns_of_credentials_that_cannot_back_up(config):
             assert [finding["id"] for finding in added["findings"]] == expected
 
 
-# ---- the plan of `protect`; tests/operator/scenario_protect.py carries it out
+# ---- the plan of `protect`; tests/e2e/operator/scenario_protect.py carries it out
 
 
 @pytest.fixture

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from pathlib import Path
 
 import pytest
 
@@ -15,8 +14,9 @@ from balsad.balsadm.guard.claims import Claim, ClaimStore
 from balsad.balsadm.guard.formats import body_of, object_of
 from balsad.balsadm.guard.state import ActionState, AlertState, QueueState
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.samples import FORMAT_SAMPLES
 
-SAMPLES = Path(__file__).with_name("samples")
+SAMPLES = FORMAT_SAMPLES / "guard"
 RELEASED_DEDUP_KEY = "balsad-5eb9c4d3ab71703ccaf68d46e108ec26"
 
 

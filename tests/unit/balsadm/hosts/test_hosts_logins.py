@@ -1,4 +1,4 @@
-"""The choice of a login, and the password for sudo. tests/operator/scenario_access.py has real hosts."""
+"""The choice of a login, and the password for sudo. tests/e2e/operator/scenario_access.py has real hosts."""
 
 from dataclasses import replace
 

@@ -4,7 +4,6 @@ import os
 import shutil
 import tarfile
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 
@@ -19,6 +18,7 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.owner_records import recorded_owner
 from balsad.balsadm.hosts.transport.machine import HostFailed
 from tests.kit.programs.fake_etcd import running
+from tests.kit.samples import FORMAT_SAMPLES
 
 STAMP = "20260102-000000"
 as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files to another user")
@@ -129,7 +129,7 @@ def test_the_user_of_a_running_member_is_remembered_for_its_start_command(tmp_pa
 
 
 def test_a_stored_record_of_a_user_is_read():
-    shutil.copytree(Path(__file__).with_name("samples"), os.environ["BALSAD_STATE_DIR"], dirs_exist_ok=True)
+    shutil.copytree(FORMAT_SAMPLES / "hosts", os.environ["BALSAD_STATE_DIR"], dirs_exist_ok=True)
     host = MemberHost(name="m2", ssh="10.0.0.32", data_dir="/data/etcd", start="supervisorctl start etcd")
 
     assert recorded_owner(host) == "998:997"

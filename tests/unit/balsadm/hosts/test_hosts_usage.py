@@ -1,4 +1,4 @@
-"""What is read from the output of usage.sh. Real cgroups are in tests/interop/balsadm/performance."""
+"""What is read from the output of usage.sh. Real cgroups are in tests/integration/balsadm/performance."""
 
 import subprocess
 

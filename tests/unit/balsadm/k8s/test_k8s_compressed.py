@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import json
 import zlib
-from pathlib import Path
 
 import pytest
 
@@ -19,11 +18,9 @@ from balsad.balsadm.k8s import (
 )
 from balsad.balsadm.k8s.compressed import compress, decompress
 from balsad.base.checksum import crc32c
+from tests.kit.samples import KUBERNETES_OBJECTS
 
-OBJECTS = {
-    sample["kind"]: base64.b64decode(sample["value"])
-    for sample in json.loads(Path(__file__).with_name("objects.json").read_text())
-}
+OBJECTS = {sample["kind"]: base64.b64decode(sample["value"]) for sample in json.loads(KUBERNETES_OBJECTS.read_text())}
 BY_KUBERNETES = base64.b64decode(
     "AGs4cwFgEmItjwM8j7GK20AQhleOY683JgmbKqqEMCkMMpISYUelAylcpHCcENyNpLEtLK3E7soJGL1AcOkQAunuUe4p7i0OrrnykH1nmOL//5n5"
     "htlOFGGvWGvn8d4XyFGVECO/a7Frg3U3IKOikpyYxCbDQbBy4wkEvjNOPHQ+xMF75+NqDI7ruq57rsAnk+dTSq/+/rnpvCYzSg//Tmr5kj2DsuTd"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-from pathlib import Path
 
 import pytest
 
@@ -18,8 +17,9 @@ from balsad.balsadm.k8s import (
     to_yaml,
     without_finalizers,
 )
+from tests.kit.samples import KUBERNETES_OBJECTS
 
-OBJECTS = {sample["kind"]: sample for sample in json.loads(Path(__file__).with_name("objects.json").read_text())}
+OBJECTS = {sample["kind"]: sample for sample in json.loads(KUBERNETES_OBJECTS.read_text())}
 REVISION = 48211907
 
 

@@ -2,7 +2,6 @@
 
 import gzip
 from dataclasses import replace
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -20,6 +19,7 @@ from balsad.balsadm.performance.store import open_store
 from balsad.balsadm.performance.traffic import ROWS_MAX, Traffic, traffic_between
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.sample_builder import SHORT, USAGE, VOLUME, sample, using
+from tests.kit.samples import FORMAT_SAMPLES
 from tests.kit.waiting import wait_until
 
 HALF_FULL = replace(VOLUME, free=500_000_000, growth_per_s=100_000)
@@ -89,7 +89,7 @@ def test_a_check_without_ssh_uses_what_the_guard_has_read_of_the_same_process(st
 
 def test_a_stored_file_has_each_shortage(tmp_path):
     path = tmp_path / "samples.sqlite"
-    path.write_bytes(gzip.decompress((Path(__file__).parent / "samples" / "shortages.sqlite.gz").read_bytes()))
+    path.write_bytes(gzip.decompress((FORMAT_SAMPLES / "performance" / "shortages.sqlite.gz").read_bytes()))
 
     with open_store(str(path)) as store:
         samples = store.between(0, 2e9)

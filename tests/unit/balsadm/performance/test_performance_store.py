@@ -14,6 +14,7 @@ from balsad.balsadm.performance.store import RETENTION_S, open_store, store_path
 from balsad.base.load import Load
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.sample_builder import SLOW, latency, sample
+from tests.kit.samples import FORMAT_SAMPLES
 
 START = 1_700_000_000.0
 """2023-11-14T22:13:20Z"""
@@ -37,7 +38,7 @@ def crowded(end, rng):
 
 
 def test_a_stored_file_names_each_cause_at_its_time(path):
-    Path(path).write_bytes(gzip.decompress((Path(__file__).parent / "samples" / "six-causes.sqlite.gz").read_bytes()))
+    Path(path).write_bytes(gzip.decompress((FORMAT_SAMPLES / "performance" / "six-causes.sqlite.gz").read_bytes()))
 
     for minute, cause in enumerate(SLOW, 13):
         output = balsadm("top", f"--at=2023-11-14T22:{minute}:15Z", "-w", "json").json
@@ -46,7 +47,7 @@ def test_a_stored_file_names_each_cause_at_its_time(path):
 
 
 def test_a_stored_file_has_the_calls_and_the_resources_of_members(path):
-    Path(path).write_bytes(gzip.decompress((Path(__file__).parent / "samples" / "calls.sqlite.gz").read_bytes()))
+    Path(path).write_bytes(gzip.decompress((FORMAT_SAMPLES / "performance" / "calls.sqlite.gz").read_bytes()))
 
     result = balsadm("top", "--at=2023-11-14T22:13:15Z", "-w", "json").json["result"]
 

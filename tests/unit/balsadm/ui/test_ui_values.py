@@ -6,13 +6,13 @@ import html
 import json
 import re
 from base64 import b64decode
-from pathlib import Path
 
 import pytest
 
 from balsad.balsadm.ui.values import SHOWN_MAX, block, difference, forms_of, written
+from tests.kit.samples import KUBERNETES_OBJECTS
 
-OBJECTS = json.loads((Path(__file__).parents[1] / "k8s" / "objects.json").read_text())
+OBJECTS = json.loads(KUBERNETES_OBJECTS.read_text())
 POD = next(b64decode(sample["value"]) for sample in OBJECTS if sample["kind"] == "Pod")
 
 

@@ -13,8 +13,8 @@ from balsad.server.config.flag_table import FLAGS, SETTINGS
 from balsad.server.config.help import FLAGS_HELP
 from balsad.server.config.load import load
 from balsad.server.config.server_config import ServerConfig, TlsConfig
-from tests.judges import judge
-from tests.real import real_etcd
+from tests.kit.judges import judge
+from tests.kit.real import real_etcd
 
 SAMPLES = {
     "bool": "true",

@@ -9,7 +9,7 @@ import pytest
 from balsad.server.config import ServerConfig
 from balsad.server.config.load import Loaded, load
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6, LEVELS
-from tests.judges import release
+from tests.kit.judges import release
 
 
 def no_host() -> str:

@@ -15,7 +15,7 @@ from balsad.server.proto import raft_internal_pb2, rpc_pb2
 from balsad.server.raft import Entry, EntryType, HardState
 from balsad.server.storage import Backend, schema
 from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
-from tests.judges import judge
+from tests.kit.judges import judge
 from tests.kit.processes.servers import finish, our_etcdutl
 
 

@@ -14,7 +14,7 @@ from balsad.server.raft import ConfState, Entry, EntryType, HardState, Snapshot
 from balsad.server.storage import Snapshotter
 from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
 from balsad.server.v2store import Request, Store, encode_request, save
-from tests.judges import judge
+from tests.kit.judges import judge
 from tests.kit.processes.servers import finish, our_etcdutl
 
 NOTHING = "No custom content found in both v2store and WAL records."

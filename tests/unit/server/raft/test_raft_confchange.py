@@ -1,4 +1,4 @@
-"""Raft configuration changes. See also `tests/scenarios/cases/changes_of_members.txt` and etcd's scenarios."""
+"""Raft configuration changes. See also `tests/unit/scenarios/cases/changes_of_members.txt` and etcd's scenarios."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Raft quorums. See also `tests/scenarios/cases/majorities.txt` and etcd's scenarios."""
+"""Raft quorums. See also `tests/unit/scenarios/cases/majorities.txt` and etcd's scenarios."""
 
 from __future__ import annotations
 

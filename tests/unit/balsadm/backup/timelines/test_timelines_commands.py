@@ -26,11 +26,12 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.following import QUICK, archiving, keys_of
+from tests.kit.samples import FORMAT_SAMPLES
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
-SAMPLES = Path(__file__).parent / "samples"
+SAMPLES = FORMAT_SAMPLES / "timelines"
 SAMPLE_KEYS = {b"b": b"2", b"c": b"3"}
 
 

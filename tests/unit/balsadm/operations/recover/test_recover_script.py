@@ -20,7 +20,7 @@ M1 = MemberHost(name="m1", peer_urls=("http://127.0.0.1:2380",))
 def script_of(folder: Path, flags: str = "", user: str = "") -> str:
     """Write m1.sh for a host whose unit has these flags; returns the PATH to run it with.
 
-    tests/operator/on_host has the cases that depend on real systemd.
+    tests/e2e/operator/on_host has the cases that depend on real systemd.
     """
     command = f"/usr/bin/etcd --initial-advertise-peer-urls={M1.peer_urls[0]} {flags.format(folder)}"
     report = f"ExecStart={{ path=/usr/bin/etcd ; argv[]={command} ; ignore_errors=no }}" if flags else ""

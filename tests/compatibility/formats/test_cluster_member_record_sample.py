@@ -1,0 +1,23 @@
+"""The member record of a StatefulSet that was added while no member responded: it has no cluster ID."""
+
+from __future__ import annotations
+
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+from balsad.balsadm.cluster.member_records import note, read_notes
+from tests.kit.samples import FORMAT_SAMPLES
+
+SAMPLE = FORMAT_SAMPLES / "cluster" / "clusters.members.json"
+
+
+def test_a_record_without_a_cluster_id_loads_and_is_followed_by_one_with_an_id(tmp_path: Path) -> None:
+    path = str(shutil.copy(SAMPLE, tmp_path))
+    (stored,) = read_notes(path, "prod")
+    assert (stored.cluster_id, stored.places) == ("", {("etcd-0", ("http://etcd-0.etcd:2380",))})
+    identified = replace(stored, cluster_id="1ffab5c9fbd3e060", index=7)
+
+    assert note(path, "prod", identified)
+
+    assert read_notes(path, "prod") == (stored, identified)

@@ -1,0 +1,54 @@
+"""`member`, `cluster create` and `--members` on systemd hosts. The scenarios are in scenario_membership.py."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.kit.hosts.tls_cluster import play, server_command
+from tests.kit.processes.variants import soak
+
+SCENARIOS = "tests.e2e.operator.scenario_membership"
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+
+def test_a_single_member_is_replaced_by_one_on_a_new_host(tmp_path: Path) -> None:
+    play(SCENARIOS, "add_and_remove", tmp_path)
+
+
+def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tmp_path: Path) -> None:
+    server_command("3.7")  # skips the test without that release
+    play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)
+
+
+@pytest.mark.timeout(1600)
+def test_a_rebuild_and_a_restore_at_new_addresses_are_killed_at_each_step(tmp_path: Path) -> None:
+    play(SCENARIOS, "majority_lost_killed+restore_killed", tmp_path)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("server", ["3.7", *soak("3.5", "balsad", release=False)])
+@pytest.mark.parametrize(
+    ("scenarios", "layout"),
+    [
+        ("grow_and_shrink_killed+all_restart", "guide"),
+        ("majority_lost_killed+move_killed+all_addresses_change_killed", "guide"),
+        ("create", "guide"),
+        ("majority_lost+all_addresses_change+all_restart", "guide"),
+        ("move_of_two", "guide"),
+        ("wrong_members_are_refused+move_of_member_that_cannot_start+move", "guide"),
+        ("enable_authentication+renewal_under_load+move", "kubeadm"),
+        ("removal_that_costs_the_quorum_is_refused+move_to_blocked_address+move_after_renumbering", "guide"),
+        ("failed_learner+lost_host_is_removed+restore_killed", "kubespray"),
+        ("kubeadm_prints_join_steps+move+all_addresses_change+shrink_to_one", "kubeadm"),
+    ],
+)
+def test_matrix(scenarios: str, layout: str, server: str, tmp_path: Path) -> None:
+    play(SCENARIOS, scenarios, tmp_path, layout=layout, server=server)
+
+
+@pytest.mark.soak
+def test_no_command_restarts_a_member_as_another_release_series(tmp_path: Path) -> None:
+    server_command("3.7")  # skips the test without that release
+    play(SCENARIOS, "replaced_program_is_refused", tmp_path)
