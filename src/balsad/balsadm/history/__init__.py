@@ -9,6 +9,7 @@
     moments.py        finds the revision of a time from Kubernetes Lease objects
     segments.py       the versions of a key in the continuous backup
     changes.py        the differences between two states
+    comparison.py     which of two copies has which keys; `key_sets.py` reads them, `key_groups.py` describes them
     rollback.py       restores a prefix to an earlier state, guarded by revisions
     usage.py          space by prefix; `descent.py` finds the prefix that is responsible
     copies.py         copies of keys that a command is about to delete

@@ -1,0 +1,248 @@
+"""The comparison of two copies of the data by all their keys. It is pure; key_sets.py reads its input.
+
+A compaction keeps each key's `create_revision`, `mod_revision`, `version` and value, so nothing else is used.
+
+Has one side continued the other? Let `a` be the revision of the earlier side. A key of the later side that breaks its
+row is a *witness* of two histories:
+
+    the later side's key                       the earlier side must have
+    was last written at or before `a`          the identical entry
+    was created by `a`, and written later      the same creation, and at most one version less for each revision since
+    was created after `a`                      anything
+
+What has each side done? `common` is the last revision that both are seen to share. A side has *written* a key whose
+`mod_revision` is above it. A key with the same value on both sides is no difference.
+
+    on one side                 on the other     so it is
+    written                     not written      the first side's own key
+    created after `common`      absent           the first side's own key
+    written                     written          a conflict; heartbeats are usually here
+    written, created earlier    absent           a conflict
+    not written                 absent           deleted by the other side
+
+The histories may have parted later than `common`. A key that was created in between, and that the other side has
+deleted, then counts as an own key. So without a witness, the earlier side's own keys were lost or were deleted later.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final, NamedTuple, TypeVar
+
+T = TypeVar("T")
+_ENTRY: Final = struct.Struct("<qqq?6s")
+"""31 bytes, which fill the 64 that Python allocates for them."""
+
+
+class Entry(NamedTuple):
+    """The newest version of a key, without its value."""
+
+    create_revision: int
+    mod_revision: int
+    version: int
+    is_leased: bool
+    value_digest: bytes
+
+
+def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int, value: bytes) -> bytes:
+    """The form in which a `KeySet` holds an `Entry`. The tuple would take four times the memory."""
+    return _ENTRY.pack(create_revision, mod_revision, version, bool(lease), hashlib.sha256(value).digest())
+
+
+def _unpack(packed: bytes) -> Entry:
+    return Entry(*_ENTRY.unpack(packed))
+
+
+@dataclass(frozen=True, slots=True)
+class KeySet:
+    """All keys of a cluster or a copy at one revision."""
+
+    revision: int
+    entries: Mapping[bytes, bytes] = field(repr=False)
+    """By key, from `pack_entry`."""
+    users: frozenset[str] | None = None
+    """None if they could not be read, as for `roles` and `leases`."""
+    roles: frozenset[str] | None = None
+    leases: frozenset[int] | None = None
+
+    def entry(self, key: bytes) -> Entry | None:
+        packed = self.entries.get(key)
+        return None if packed is None else _unpack(packed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Side:
+    """What only one side has, and is lost with it. All keys are sorted."""
+
+    revision: int
+    key_count: int
+    own: Sequence[bytes] = ()
+    """The keys that only this side has created or changed."""
+    leased: Sequence[bytes] = ()
+    """Those of `own` that have a lease."""
+    deleted: Sequence[bytes] = ()
+    """The keys that this side has deleted, and the other has unchanged."""
+    is_continued: bool = False
+    """Whether the other side may be a later state of this one: it is not behind, and has no witness."""
+    users: frozenset[str] | None = None
+    """Those that the other side lacks; None if either side's are unknown. The same holds for `roles` and `leases`."""
+    roles: frozenset[str] | None = None
+    leases: frozenset[int] | None = None
+
+    @property
+    def is_contained(self) -> bool:
+        """Whether nothing shows a write to a key that the other side has not had."""
+        return self.is_continued and not self.own
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Comparison:
+    ours: Side
+    theirs: Side
+    common: int | None
+    """The histories parted at or after this revision. None if no key shows a common history."""
+    conflicts: Sequence[bytes] = ()
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether a witness proves that there are two histories."""
+        return not (self.ours.is_continued or self.theirs.is_continued)
+
+
+@dataclass(frozen=True, slots=True)
+class Unknown:
+    """In place of a reading or a comparison that could not be made."""
+
+    reason: str
+
+
+def compare(ours: KeySet, theirs: KeySet) -> Comparison:
+    """By convention, `ours` is the cluster or the data that is kept. The rules are the same for both sides."""
+    common = _common_revision(ours, theirs)
+    conflicts: set[bytes] = set()
+    our_side = _describe_side(ours, theirs, common or 0, conflicts)
+    their_side = _describe_side(theirs, ours, common or 0, conflicts)
+    return Comparison(ours=our_side, theirs=their_side, common=common, conflicts=sorted(conflicts))
+
+
+def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entry | None]]:
+    """Each key of `side` whose entry the other side does not have, with both entries."""
+    for key, packed in side.entries.items():
+        if packed != other.entries.get(key):
+            yield key, _unpack(packed), other.entry(key)
+
+
+# ---- whether one side has continued the other
+
+
+def _continues(later: KeySet, earlier: KeySet) -> bool:
+    if later.revision == earlier.revision:
+        return later.entries == earlier.entries
+    if later.revision < earlier.revision:
+        return False
+    return all(_can_follow(new, old, earlier.revision) for _, new, old in _differing(later, earlier))
+
+
+def _can_follow(new: Entry, old: Entry | None, revision: int) -> bool:
+    """Whether writes after `revision` can turn `old` into the different entry `new`."""
+    if new.create_revision > revision:
+        return True
+    if old is None or old.create_revision != new.create_revision:
+        return False
+    return 0 < new.version - old.version <= new.mod_revision - revision
+
+
+# ---- where the histories parted
+
+
+def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
+    """The revision of the last identical entry that is not a coincidence.
+
+    Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
+    like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
+    """
+    limit = _last_possibly_shared(ours, theirs)
+    agreeing = set()
+    for key, packed in ours.entries.items():
+        if packed == theirs.entries.get(key):
+            agreeing.add(_unpack(packed).mod_revision)
+    disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
+    disagreeing -= agreeing
+
+    common, balance, best_balance = None, 0, 0
+    for revision in sorted([*agreeing, *disagreeing]):
+        if revision > limit:
+            break
+        balance += 1 if revision in agreeing else -1
+        if balance > best_balance:
+            common, best_balance = revision, balance
+    return common
+
+
+def _last_possibly_shared(ours: KeySet, theirs: KeySet) -> int:
+    """The upper bound for the shared history that the keys with two different entries prove."""
+    limit = min(ours.revision, theirs.revision)
+    for _, our_entry, their_entry in _differing(ours, theirs):
+        if their_entry is None:
+            continue
+        old, new = sorted((our_entry, their_entry), key=lambda entry: entry.mod_revision)
+        # Had the other side shared a write, it would have that entry or one that follows from it.
+        unshared = new.mod_revision if _can_follow(new, old, old.mod_revision) else old.mod_revision
+        if old.create_revision != new.create_revision:
+            unshared = min(unshared, max(old.create_revision, new.create_revision))
+        limit = min(limit, unshared - 1)
+    return limit
+
+
+def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
+    """The revisions at which `side` has created a key that the other side lacks."""
+    return {entry.create_revision for _, entry, other_entry in _differing(side, other) if other_entry is None}
+
+
+# ---- what each side has done since
+
+
+def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[bytes]) -> Side:
+    """Classify the keys of one side. Those that both sides have changed are added to `conflicts`."""
+    own = []
+    for key, entry, other_entry in _differing(side, other):
+        if other_entry is None:
+            is_own = not _has_deleted(other, entry, common)
+        elif (entry.value_digest, entry.is_leased) == (other_entry.value_digest, other_entry.is_leased):
+            continue
+        else:
+            is_own = other_entry.mod_revision <= common
+        if is_own:
+            own.append(key)
+        elif entry.mod_revision > common:
+            conflicts.add(key)
+
+    deleted = []
+    for key, other_entry, own_entry in _differing(other, side):
+        if own_entry is None and other_entry.mod_revision <= common and _has_deleted(side, other_entry, common):
+            deleted.append(key)
+
+    own.sort()
+    return Side(
+        revision=side.revision,
+        key_count=len(side.entries),
+        own=own,
+        leased=[key for key in own if _unpack(side.entries[key]).is_leased],
+        deleted=sorted(deleted),
+        is_continued=_continues(other, side),
+        users=_only_in(side.users, other.users),
+        roles=_only_in(side.roles, other.roles),
+        leases=_only_in(side.leases, other.leases),
+    )
+
+
+def _has_deleted(side: KeySet, absent: Entry, common: int) -> bool:
+    """Whether a side once had a key that it lacks. A deletion takes a revision; without one, the data is damaged."""
+    return absent.create_revision <= common < side.revision
+
+
+def _only_in(first: frozenset[T] | None, second: frozenset[T] | None) -> frozenset[T] | None:
+    return None if first is None or second is None else first - second

@@ -1,0 +1,55 @@
+"""Examples of the comparison of keys. The rules on random histories are a property test."""
+
+from dataclasses import replace
+
+from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_sets import read_file_keys
+from tests.kit.balsadm.key_histories import History
+from tests.kit.balsadm.snapshot_files import make_db
+
+
+def test_each_key_is_an_own_key_a_conflict_or_a_deletion():
+    past = History().create("k", 6)
+    ours = past.fork().write({b"k0": b"ours", b"k1": None, b"k2": None, b"same": b"1"})
+    theirs = past.fork().write({b"k0": b"theirs", b"k1": b"theirs", b"k3": b"theirs"}).write({b"same": b"1"})
+
+    result = compare(ours.keys(), theirs.create("leased", 1, lease=7).keys())
+
+    assert (result.is_forked, result.common, result.conflicts) == (True, 7, [b"k0", b"k1"])
+    assert (result.ours.own, result.ours.deleted) == ([], [b"k2"])
+    assert (result.theirs.own, result.theirs.leased) == ([b"k3", b"leased0"], [b"leased0"])
+
+
+def test_a_reinstallation_has_no_common_history():
+    assert compare(History().create("k", 3, b"new").keys(), History().create("k", 9, b"old").keys()).common is None
+
+
+def test_keys_that_a_member_with_the_same_log_lacks_are_not_taken_for_deletions():
+    whole = History().create("k", 3).beat(5).keys()
+    damaged = replace(whole, entries={key: entry for key, entry in whole.entries.items() if key != b"k1"})
+
+    assert compare(damaged, whole).theirs.own == [b"k1"]
+
+
+def test_users_are_compared_only_if_both_sides_are_known():
+    unknown = History().keys()
+    one, two = replace(unknown, users=frozenset({"root"})), replace(unknown, users=frozenset({"root", "app"}))
+
+    assert (compare(one, two).theirs.users, compare(unknown, two).theirs.users) == ({"app"}, None)
+
+
+def test_a_compaction_does_not_change_the_keys_of_a_file(tmp_path):
+    make_db(tmp_path / "whole")
+    make_db(tmp_path / "compacted", compacted=32)
+
+    keys = read_file_keys(str(tmp_path / "whole"))
+
+    assert (keys.revision, len(keys.entries), keys.entry(b"key0")[:3]) == (32, 9, (2, 22, 3))
+    assert read_file_keys(str(tmp_path / "compacted")) == keys
+
+
+def test_keys_are_described_by_prefix_or_kind_and_stay_text():
+    keys = [b"/registry/pods/a/1", b"/registry/pods/b/2", b"\x1b[2J\xff\n/x", b"user:1", b"plain"]
+
+    assert describe_keys(keys) == r"/registry/pods/ (2), \x1b[2J\xff\n/ (1), user: (1), ... (1)"
