@@ -152,6 +152,7 @@ LOST_WRITES: Final = {
     "is_open": bool,
     "unexamined": [str],
     "keys_only": [str],
+    "v2": [{"member": str, "count": Maybe(int), "prefixes": [str]}],
     "members": [
         {
             "member": str,

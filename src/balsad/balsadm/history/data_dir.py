@@ -9,14 +9,17 @@ import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.wal_scan import scan_log
 from balsad.server.raft.messages import EntryType
 from balsad.server.storage import schema
+
+_ORIGIN: Final = "origin"
 
 
 def member_dir(path: str) -> str | None:
@@ -70,7 +73,7 @@ def db_of_data_dir(path: str, name: str = "") -> Iterator[str]:
     refuse_running(path)
     member = member_dir(path) or path
     with scratch_dir(os.environ, "restores") as scratch:
-        data_dir, db = os.path.join(scratch, "data"), os.path.join(scratch, "source.db")
+        data_dir, db = os.path.join(scratch, _ORIGIN), os.path.join(scratch, "source.db")
         os.mkdir(data_dir)
         os.symlink(os.path.abspath(member), os.path.join(data_dir, "member"))
         try:
@@ -82,3 +85,9 @@ def db_of_data_dir(path: str, name: str = "") -> Iterator[str]:
                 )
             raise
         yield db
+
+
+def data_dir_of(db: str) -> str | None:
+    """The data dir from which `db_of_data_dir` has made a file; None for any other file."""
+    data_dir = os.path.join(os.path.dirname(db), _ORIGIN)
+    return data_dir if is_scratch_file(db) and os.path.isdir(data_dir) else None

@@ -51,7 +51,7 @@ _BOLT_AT: Final = 16
 _TAR_AT: Final = 257
 _HASH_BYTES: Final = 32
 _ARCHIVES: Final = ("zip", "tar")
-_MEMBER_FILE: Final = re.compile(r"snap/db|snap/[0-9a-f]+\.snap\.db|wal/[0-9a-f-]+\.wal")
+_MEMBER_FILE: Final = re.compile(r"snap/db|snap/[0-9a-f-]+\.snap(\.db)?|wal/[0-9a-f-]+\.wal")
 _STREAMS: Final = {
     b"\x1f\x8b": "gzip",
     b"\x28\xb5\x2f\xfd": "zstd",

@@ -29,6 +29,7 @@ from balsad.server.raft.messages import ConfChange, ConfChangeType, ConfState, E
 from balsad.server.storage import Backend, Snapshotter, WalSnapshot, schema
 from balsad.server.storage.bolt.reach import unreachable_pages
 from balsad.server.storage.wal import encode_metadata, read_log, valid_snapshot_entries
+from balsad.server.v2store import CLUSTER_NAMESPACE, recover
 from balsad.server.v2store import Store as V2Store
 from balsad.server.v2store import save as save_tree
 
@@ -119,9 +120,16 @@ def raise_revision(backend: Backend, revision: int) -> None:
     backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
 
 
-def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir) -> None:
-    """The log of a cluster whose members were all added by committed entries, and the snapshot after them."""
+def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir, saved_tree: bytes = b"") -> None:
+    """The log of a cluster whose members were all added by committed entries, and the snapshot after them.
+
+    `saved_tree` is the v2 tree of another cluster, of which all but the membership is kept.
+    """
     tree = V2Store()
+    if saved_tree:
+        recover(tree, saved_tree)
+        for node in tree.get(CLUSTER_NAMESPACE, in_order=True).node.nodes or ():
+            tree.delete_tree(node.key)
     entries: list[Entry] = []
     for at, member in enumerate(cluster.members(), 1):
         change = ConfChange(ConfChangeType.ADD_NODE, member.id, encode_member(member))

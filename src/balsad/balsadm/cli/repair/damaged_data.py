@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-import shutil
 from dataclasses import asdict
+from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.journal import Journal
@@ -41,7 +41,7 @@ def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[
     _report(context, host.name, result)
     if result.loss.unapplied:
         _report_unapplied(context, result.loss, DataDir(copy).wal, journal.path(UNAPPLIED))
-    shutil.rmtree(copy)  # the original stays on the host
+    Path(DataDir(copy).db).unlink(missing_ok=True)  # the original stays on the host
     is_accepted = "accept-loss" in context.flags.flags and context.flags.on("accept-loss")
     if result.loss and context.flags.on("yes") and not context.flags.on("dry-run") and not is_accepted:
         arguments = ["recover", "data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss"]

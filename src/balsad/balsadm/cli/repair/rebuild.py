@@ -21,7 +21,9 @@ from balsad.balsadm.cli.repair.damaged_data import salvage_member
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import OpenedSource, opened_source
+from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
@@ -267,9 +269,12 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     settings = context.session.connection.host_settings
     hosts = on_all(members, lambda member: host_for_script(member, settings(member.name), Task.RESTORE))
     reached = known_revision(context, cluster, source)
+    v2 = read_v2(data_dir) if (data_dir := data_dir_of(source.path)) else V2State()
     with prepared_source(source.path, source.name) as prepared:
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        restored = write_archives(prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True)
+        restored = write_archives(
+            prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved
+        )
     for host in hosts:
         write_script(host, directory, stamp)
     context.output.result.update(

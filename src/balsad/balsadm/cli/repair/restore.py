@@ -14,7 +14,9 @@ from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.repair.rebuild import known_revision, members_flag, named_cluster, print_hosts, rebuild
 from balsad.balsadm.history import FileState
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import OpenedSource, names_source, opened_source
+from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
@@ -75,7 +77,14 @@ def _restore(context: Context) -> None:
     if chosen == ["to-file"]:
         _new_file(context)  # before a long download
     with opened_source(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
+        if chosen[0] in ("to-dir", "to-file"):
+            _report_v2_keys(context, opened)
         {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, opened)
+
+
+def _report_v2_keys(context: Context, source: OpenedSource) -> None:
+    if (data_dir := data_dir_of(source.path)) and read_v2(data_dir).saved:
+        context.output.find("v2-left", about=source.name, path=source.name)
 
 
 # ---- --to-dir

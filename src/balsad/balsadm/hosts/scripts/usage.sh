@@ -162,9 +162,10 @@ find_v2_traces() {
     for path in "$1"/member/snap/*.snap; do
         if [ -e "$path" ]; then newest=$path; fi
     done
-    if [ -n "$newest" ] && grep -lF '"Path":"/1/' "$newest"; then return; fi
+    if [ -n "$newest" ] && grep -lF -e '"Path":"/1/' -e '"Path":"/2/users/' "$newest"; then return; fi
     for path in "$2"/*.wal; do
         if [ -n "$newest" ] && [ -n "$(find "$newest" -newer "$path")" ]; then continue; fi
-        if grep -lE "(PUT|POST)$(printf '\032').{1,2}/1/" "$path"; then return; fi
+        # The length of a path of ten bytes is a newline.
+        if grep -lE "(PUT|POST)$(printf '\032')(.{1,2}/[12]/|\$)" "$path"; then return; fi
     done
 }

@@ -35,7 +35,7 @@ from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.kept_data import Kept
 from balsad.balsadm.survey.data.kept_evidence import examine_cluster
-from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites
+from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites, V2Loss
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions
 
 LOST_WRITES: Final = "lost_writes"
@@ -47,7 +47,7 @@ def rules_out_loss(journal: Journal) -> bool:
     if LOST_WRITES not in journal.facts:
         return False
     lost = of_plain(LostWrites, journal.facts[LOST_WRITES])
-    return not (lost.members or lost.unexamined or lost.uncompared or lost.serving)
+    return not (lost.members or lost.v2 or lost.unexamined or lost.uncompared or lost.serving)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +60,7 @@ class Displacement:
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
+    lost_v2: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Sequence[V2Loss]] = lambda *_: ()
 
     @classmethod
     def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
@@ -192,6 +193,7 @@ class DataGate:
         serving = [] if are_stopped else self._serving(hosts, positions)
         listed = [member for position in positions if position.has_writes for member in position.members]
         known_urls = self._announced.peer_urls
+        earlier_v2 = [loss for loss in self._announced.v2 if loss.member not in names]
         lost = LostWrites(
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
@@ -200,6 +202,7 @@ class DataGate:
             keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
+            v2=(*earlier_v2, *displacement.lost_v2(hosts, positions)),
         )
         return _Assessment(lost, positions, bool(serving))
 
@@ -249,6 +252,9 @@ class DataGate:
                 output.say(f"loss.revisions-{loss.bound}", **to_plain(loss))
             else:
                 output.say(f"loss.{loss.kind}", **to_plain(loss))
+        for v2 in lost.v2:
+            text_id = "loss.v2-unknown" if v2.count is None else "loss.v2"
+            output.say(text_id, member=v2.member, count=v2.count, prefixes=", ".join(v2.prefixes))
         if lost.uncompared:
             output.say("loss.uncompared", members=", ".join(lost.uncompared))
         if lost.serving:
@@ -258,7 +264,7 @@ class DataGate:
             output.say("loss.unexamined", members=", ".join(names))
         if names := [name for name in lost.unexamined if name in with_data]:
             output.say("loss.incomplete", members=", ".join(names))
-        if not (key_losses or lost.serving or lost.unexamined or lost.uncompared):
+        if not (key_losses or lost.v2 or lost.serving or lost.unexamined or lost.uncompared):
             output.say("loss.none")
             if not (lost.members or lost.keys_only):
                 output.say("state-loss.none")

@@ -27,6 +27,8 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -51,18 +53,25 @@ from balsad.balsadm.operations.recover.new_data import (
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, survey
+from balsad.balsadm.operations.recover.v2_data import (
+    KEPT_V2,
+    V2Comparison,
+    carried_over,
+    read_kept,
+    record_kept,
+    supports_v2,
+)
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.data.histories import Match, has_same_history
 from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
+from balsad.balsadm.survey.data.lost_writes import V2Loss
 from balsad.balsadm.survey.data.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir, compare_with_host
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.db_file import open_view
-from balsad.server.offline.errors import OpsError
-from balsad.server.offline.v2_content import find_v2_content
 
 SALVAGED: Final = "salvaged.db"
 _NEWEST: Final = "newest_member"
@@ -110,6 +119,9 @@ class ClusterPlan:
     tail: int | None = None
     """Entries of the source's log after those that were known as committed."""
     has_v2_keys: bool = False
+    """Whether the source has v2 keys that the new cluster does not get."""
+    keeps_v2: bool = False
+    """Whether the members' archives have the source's whole v2 tree, which may be empty."""
     was_corrupt: bool = False
     """Whether the source had the alarm CORRUPT."""
     relocation: Relocation = field(default_factory=Relocation)
@@ -134,7 +146,7 @@ def make_data(
 ) -> ClusterPlan:
     """Verify a source, and write the db and each new member's archive; returns the updated plan. Raises Problem.
 
-    `is_salvaged`: `salvage` has just written the file, and so has checked its pages and started a member on it. Such a
+    `is_salvaged`: `salvage` has just written the file from COPY, checked its pages and started a member on it. Such a
     file is used up, like a temporary one. `salvaged_from`: see `SnapshotMark`.
     """
     hosts, db = [host for host in plan.hosts if host.name in plan.members], os.path.join(directory, NEW_DB)
@@ -155,19 +167,20 @@ def make_data(
     if plan.origin is not None and plan.origin.is_member:
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
     on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
-    data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False)
+    data_dir = os.path.join(directory, COPY) if is_salvaged else data_dir_of(snapshot)
+    v2, has_more = (
+        carried_over(data_dir, hosts) if data_dir and supports_v2(plan.former_version) else (V2State(), False)
+    )
+    record_kept(directory, v2)
+    plan = replace(plan, has_v2_keys=has_more, keeps_v2=not has_more)
+    data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False, v2_tree=v2.saved)
     return replace(plan, revision=data.revision, made_id=f"{data.cluster_id:x}", db_id=data.db_id)
 
 
 def with_applied_log(plan: ClusterPlan, directory: str, tail: int) -> ClusterPlan:
     """The plan once the log of the copy in `directory` has been applied."""
-    copy = os.path.join(directory, COPY)
-    try:
-        has_v2_keys = bool(find_v2_content(copy).problem)
-    except OpsError:  # a damaged .snap file, which the v3 data does not need
-        has_v2_keys = False
-    position = read_copy(plan.source, copy)
-    return replace(plan, tail=tail, has_v2_keys=has_v2_keys, applied_log=(position.term, position.index))
+    position = read_copy(plan.source, os.path.join(directory, COPY))
+    return replace(plan, tail=tail, applied_log=(position.term, position.index))
 
 
 class NewCluster(Operation[ClusterPlan]):
@@ -181,6 +194,7 @@ class NewCluster(Operation[ClusterPlan]):
         super().__init__(cluster, journal)
         self._all = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
         self._hosts = [host for host in self._all if host.name in self.plan.members]
+        self._v2 = V2Comparison()
 
     def intent(self) -> Intent:
         joined = tuple(KnownMember(name=work.name, peer_urls=work.host.peer_urls) for work in self._hosts)
@@ -211,7 +225,23 @@ class NewCluster(Operation[ClusterPlan]):
         if "place-all" in self.journal.done:
             return None
         absent = tuple(member.name for member in self.plan.gone)
-        return Displacement(hosts=self.plan.hosts, kept=self._kept, absent=absent, stops_cluster=True)
+        return Displacement(
+            hosts=self.plan.hosts, kept=self._kept, absent=absent, stops_cluster=True, lost_v2=self._lost_v2
+        )
+
+    def _lost_v2(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
+        plan = self.plan
+        if not supports_v2(plan.former_version):
+            return []
+        if not plan.source or "make-all" in self.journal.done:
+            log = self._copy if plan.source and plan.keeps_v2 else None
+            return self._v2.losses(hosts, positions, read_kept(self.journal.directory), log)
+        if "fetch-source" in self.journal.done:
+            source, kept = self._copy, read_v2(self.journal.path(COPY))
+        else:
+            source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)
+            kept = self._v2.read(hosts[positions.index(source)], source)
+        return self._v2.losses(hosts, positions, kept, source if kept.is_complete else None)
 
     def _kept(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         plan = self.plan
@@ -291,7 +321,7 @@ class NewCluster(Operation[ClusterPlan]):
         if plan.tail is not None:
             result |= {"source": plan.source, "tail": plan.tail}
             sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
-        if plan.has_v2_keys:
+        if plan.has_v2_keys and plan.source:
             copy = {"path": self.journal.path(COPY)}
             findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
         if plan.was_corrupt:
@@ -434,5 +464,5 @@ class NewCluster(Operation[ClusterPlan]):
         # The source brought its alarms along. All have its keys, so this one would only refuse every write.
         was_corrupt = cluster.has_alarm("CORRUPT")
         cluster.clear_alarm("CORRUPT")
-        self.journal.discard(SNAPSHOT, SALVAGED, program.ARCHIVE, *map(archive_name, names))
+        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, program.ARCHIVE, *map(archive_name, names))
         return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)

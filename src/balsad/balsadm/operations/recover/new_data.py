@@ -128,7 +128,14 @@ class NewData:
 
 
 def write_archives(
-    db: str, hosts: Sequence[MemberHost], directory: str, token: str, reached: int = 0, *, includes_db: bool
+    db: str,
+    hosts: Sequence[MemberHost],
+    directory: str,
+    token: str,
+    reached: int = 0,
+    *,
+    includes_db: bool,
+    v2_tree: bytes = b"",
 ) -> NewData:
     """Turn a verified db file into that of a new cluster, and write an archive for each host. Raises Problem.
 
@@ -148,7 +155,7 @@ def write_archives(
         for name, cluster in zip(members, clusters, strict=True):
             with packed(os.path.join(directory, archive_name(name)), db, db_id) as place:
                 files = UnpublishedDir(place.snap, db, place.wal)
-                write_log(disk, cluster, files)
+                write_log(disk, cluster, files, v2_tree)
                 verify_member(disk, files, len(members))
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error

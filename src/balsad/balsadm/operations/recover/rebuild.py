@@ -7,6 +7,7 @@ source    the newest log whose data is complete, a snapshot, or salvaged data
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -46,7 +47,7 @@ from balsad.balsadm.operations.recover.new_data import series_on_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.source_choice import show_logs, verified_survivor
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
-from balsad.balsadm.operations.recover.survivors import SNAPSHOT
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.member_hosts import has_data, report_data_dir
@@ -183,7 +184,10 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):
             plan = replace(plan, reached=max(plan.reached, revision_on_hosts(self.output, plan.hosts)))
         self.output.say("rebuild.snapshot", backup=name)
-        return self._make_data(plan, path, name)
+        plan = self._make_data(plan, path, name)
+        if plan.has_v2_keys:
+            self.output.find("v2-left", about=name, path=name)
+        return plan
 
     def _make_data(self, plan: ClusterPlan, path: str, name: str, **options: Any) -> ClusterPlan:
         try:
@@ -234,7 +238,9 @@ class RebuildPlanner:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=names)
         files = fingerprint(host)  # before the copy, so that it never stands for later writes
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
-        return self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True, salvaged_from=files)
+        plan = self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True, salvaged_from=files)
+        shutil.rmtree(self.journal.path(COPY))
+        return plan
 
     def _refuse_if_repair_is_wrong(self, known: Membership) -> None:
         """Members that were not among the endpoints may serve, or have expired certificates."""

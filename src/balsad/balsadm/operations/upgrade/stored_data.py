@@ -16,9 +16,8 @@ from pathlib import Path
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.hosts.directories import fetch_by_suffix
+from balsad.balsadm.history.v2_keys import fetch_v2_files
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
@@ -70,14 +69,10 @@ def read_stored_state(cluster: ClusterClient, member: MemberStatus, scratch: str
 def read_v2_content(host: MemberHost, scratch: str) -> V2Content:
     """Search a running member's newest .snap file and the WAL after it. Raises Problem, OSError."""
     with tempfile.TemporaryDirectory(dir=scratch) as directory:
-        sources = {"wal": host.wal_dir or f"{host.data_dir}/member/wal", "snap": f"{host.data_dir}/member/snap"}
-        for suffix, source in sources.items():  # the WAL comes first: the .snap file that it names exists by then
-            copy = Path(directory, "member", suffix)
-            copy.mkdir(parents=True)
-            fetch_by_suffix(machine_of(host), source, suffix, str(copy))
+        fetch_v2_files(host, directory)
         try:
             if not any(Path(directory).glob("member/wal/*.wal")):
-                raise OpsError(f"no WAL files in {sources['wal']}")
+                raise OpsError(f"no WAL files in {host.wal_dir or f'{host.data_dir}/member/wal'}")
             return find_v2_content(directory)
         except OpsError as error:
             raise Problem("host-failed", host=host.place, member=host.name, reason=str(error)) from error

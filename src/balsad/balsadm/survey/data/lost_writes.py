@@ -58,6 +58,20 @@ class Loss:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class V2Loss:
+    """The keys of the v2 API that one member has and the result lacks."""
+
+    member: str
+    count: int | None
+    """None if its files are damaged."""
+    prefixes: tuple[str, ...] = ()
+
+    def as_result(self) -> dict[str, Any]:
+        count = {} if self.count is None else {"count": self.count}
+        return {"member": self.member, "prefixes": list(self.prefixes), **count}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LostWrites:
     """What an operation loses. The journal stores the statement that the operator has confirmed."""
 
@@ -74,6 +88,7 @@ class LostWrites:
     """Members that still accept writes, which the result will lack."""
     peer_urls: tuple[str, ...] = ()
     """Those of all members that the examined files list. The statement holds for these members only."""
+    v2: tuple[V2Loss, ...] = ()
 
     def beyond(self, announced: LostWrites) -> list[str]:
         """The members that would lose more than was announced."""
@@ -81,6 +96,7 @@ class LostWrites:
         names += [name for name in self.unexamined if name not in announced.unexamined]
         names += [name for name in self.uncompared if name not in (*announced.uncompared, *announced.unexamined)]
         names += [name for name in self.damaged if name in self.unexamined and name not in announced.damaged]
+        names += [loss.member for loss in self.v2 if loss not in announced.v2]
         return [name for name in dict.fromkeys([*names, *self.serving]) if name not in announced.serving]
 
     def _includes(self, loss: Loss) -> bool:
@@ -99,10 +115,11 @@ class LostWrites:
         unexamined = [*self.unexamined, *self.uncompared]
         state = "unknown" if unexamined or self.serving or self.keys_only else "none"
         return {
-            "state": "some" if self.members else state,
+            "state": "some" if self.members or self.v2 else state,
             "count": sum(counts.values()),
             "is_open": bool(self.serving),
             "unexamined": unexamined,
             "keys_only": list(self.keys_only),
+            "v2": [loss.as_result() for loss in self.v2],
             "members": [{name: getattr(loss, name) for name in fields} for loss in self.members],
         }

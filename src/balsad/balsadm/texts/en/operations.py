@@ -97,6 +97,8 @@ TEXTS: Final[dict[str, str]] = {
     "loss.serving": "Still serving: {members}. Writes that are accepted there until the stop can be lost too.",
     "loss.unexamined": "The data of {members} is missing or unreachable. Writes that only this data had are lost; their number is unknown.",
     "loss.incomplete": "What can be read of the files of {members} may not include every acknowledged write. Any others are lost; their number is unknown.",
+    "loss.v2": "Lost writes: {member} has {count} keys of the v2 API that the source lacks or has with another value, below {prefixes}. They remain only in its old data.",
+    "loss.v2-unknown": "Lost writes: {member} has keys of the v2 API in damaged files. Those that cannot be read are lost; their number is unknown.",
     "state-loss.none": "No change to a lease, a user or a role is lost.",
     "state-loss.auth": "Lost changes: the users or roles of {members} differ from the source's. Newer users, passwords and permissions are lost, and deleted ones return.",
     "state-loss.leases": "Lost changes: the leases of {members} differ from the source's. Newer leases are lost, and revoked ones return until they expire.",

@@ -123,7 +123,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.reborn": "{name} restarted without its data: it has the same members, no keys, and a new ID, {id}.",
     "rebuild.snapshot": "All members get the keys, leases and users of {backup}. Their old data is moved aside.",
     "rebuild.stays-down": "{name} is unavailable until the repair finishes. Members of the new cluster: {members}.",
-    "finding.v2-left": "{about} also has v2 API keys, which the new cluster lacks. To read them, run etcd --enable-v2 --force-new-cluster on a copy of {path}.",
+    "finding.v2-left": "{about} also has v2 API keys, which the result lacks. To read them, run etcd --enable-v2 --force-new-cluster on a copy of {path}.",
     "finding.source-was-corrupt": "The source had a CORRUPT alarm, so its keys may be wrong. All members now have these keys, and the alarm is cleared. Compare them with a backup:",
     "rebuild.tail": "Restored from {member}, including {count} log entries above its commit index.",
     "rebuild.done": "{name} is serving again. Revisions continue from {revision}, so watch clients must list again. On each host that had data, it was moved to {aside}.",

@@ -97,6 +97,8 @@ TEXTS: Final[dict[str, str]] = {
     "loss.serving": "仍在提供服务：{members}。停止之前在这些成员上接受的写入也可能丢失。",
     "loss.unexamined": "{members} 的数据缺失或无法访问。只存在于这些数据中的写入将丢失，数量未知。",
     "loss.incomplete": "{members} 的文件中能够读取的部分可能不包含所有已确认的写入。其余的写入将丢失，数量未知。",
+    "loss.v2": "将丢失写入：{member} 有 {count} 个 v2 API 的键不在数据源中或值不同，位于 {prefixes} 之下。它们只保留在该成员的旧数据里。",
+    "loss.v2-unknown": "将丢失写入：{member} 已损坏的文件中有 v2 API 的键。无法读取的键将丢失，数量未知。",
     "state-loss.none": "不会丢失任何对租约、用户或角色的更改。",
     "state-loss.auth": "将丢失更改：{members} 的用户或角色与数据源不同。较新的用户、密码和权限将丢失，已删除的会恢复。",
     "state-loss.leases": "将丢失更改：{members} 的租约与数据源不同。较新的租约将丢失，已撤销的租约会恢复，直到过期。",

@@ -123,7 +123,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.reborn": "{name} 在没有数据的情况下重启过：成员相同，没有任何键，新的 ID 为 {id}。",
     "rebuild.snapshot": "所有成员都将使用 {backup} 中的键、租约和用户。旧数据会被移到一旁。",
     "rebuild.stays-down": "修复完成前 {name} 不可用。新集群的成员：{members}。",
-    "finding.v2-left": "{about} 还有 v2 API 的键，新集群不包含它们。要读取这些键，请在 {path} 的副本上运行 etcd --enable-v2 --force-new-cluster。",
+    "finding.v2-left": "{about} 还有 v2 API 的键，结果中不包含它们。要读取这些键，请在 {path} 的副本上运行 etcd --enable-v2 --force-new-cluster。",
     "finding.source-was-corrupt": "数据源带有 CORRUPT 告警，其中的键可能有误。所有成员现在都使用这些键，告警已清除。请与备份对比：",
     "rebuild.tail": "已从 {member} 恢复，包括其提交索引之后的 {count} 条日志。",
     "rebuild.done": "{name} 已恢复服务。修订版本从 {revision} 开始，watch 客户端需要重新读取。各主机上原有的数据（如果有）已移到 {aside}。",

@@ -1,0 +1,75 @@
+"""The keys and accounts of the v2 API in a member's files. No db file or snapshot contains them."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.hosts.directories import fetch_by_suffix
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
+from balsad.balsadm.hosts.usage import may_have_v2_keys
+from balsad.server.offline.errors import OpsError
+from balsad.server.offline.v2_tree import replay_tree
+from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store, recover, save
+
+
+@dataclass(frozen=True, slots=True)
+class V2State:
+    saved: bytes = b""
+    """The tree as in a .snap file; empty if clients have stored nothing in it."""
+    is_complete: bool = True
+    """False if damaged files may hide later writes."""
+
+    def lacks(self, other: V2State) -> list[str]:
+        """The keys of `other` that are missing here, or have another value."""
+        differing = other._values().items() - self._values().items()
+        return sorted(path.removeprefix(KEYS_NAMESPACE) for path, _ in differing)
+
+    def _values(self) -> dict[str, str]:
+        tree, values = Store(), {}
+        if self.saved:
+            recover(tree, self.saved)
+        pending = [tree.root]  # a recursive read would leave out the hidden keys
+        while pending:
+            node = pending.pop()
+            if node.children is None:
+                values[node.path] = node.value
+            elif node.path != CLUSTER_NAMESPACE:
+                pending += node.children.values()
+        return values
+
+
+def read_v2(data_dir: str) -> V2State:
+    """Read a data dir on this machine. Raises OSError."""
+    try:
+        replayed = replay_tree(data_dir)
+    except OpsError:
+        return V2State(is_complete=False)
+    tree = replayed.tree
+    state = V2State(save(tree), replayed.is_complete)
+    if tree.holds_only_cluster() and not V2State().lacks(state):
+        return V2State(is_complete=replayed.is_complete)
+    return state
+
+
+def read_v2_on_host(host: MemberHost) -> V2State:
+    """Read a member's files, which are transferred only if they mention a v2 key. Raises Problem, OSError."""
+    if not may_have_v2_keys(host):
+        return V2State()
+    with scratch_dir(os.environ, "restores") as directory:
+        try:
+            fetch_v2_files(host, directory)
+        except HostFailed:
+            return V2State(is_complete=False)
+        return read_v2(directory)
+
+
+def fetch_v2_files(host: MemberHost, data_dir: str) -> None:
+    """Copy a member's WAL and .snap files into a new data dir. It may be running. Raises Problem, OSError."""
+    sources = {"wal": host.wal_dir or f"{host.data_dir}/member/wal", "snap": f"{host.data_dir}/member/snap"}
+    for suffix, source in sources.items():  # the WAL comes first: the .snap file that it names exists by then
+        copy = os.path.join(data_dir, "member", suffix)
+        os.makedirs(copy)
+        fetch_by_suffix(machine_of(host), source, suffix, copy)

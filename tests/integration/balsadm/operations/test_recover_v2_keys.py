@@ -1,0 +1,65 @@
+"""A rebuild keeps the keys of the v2 API, or its plan states their loss."""
+
+import json
+import shutil
+from urllib.parse import urlencode
+from urllib.request import Request, urlopen
+
+import pytest
+
+from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.waiting import TIMEOUT_S
+
+pytestmark = pytest.mark.long
+
+
+def v2(host, method, path, **form):
+    request = Request(f"{host.client_url}/v2/keys{path}", urlencode(form).encode() or None, method=method)
+    with urlopen(request, timeout=TIMEOUT_S) as response:
+        return json.load(response)["node"]
+
+
+def tree(host):
+    return [v2(host, "GET", f"{path}?recursive=true&sorted=true&quorum=true") for path in ("/service", "/_hidden")]
+
+
+def test_v2_keys_survive_each_rebuild_from_files_and_a_snapshot_states_their_loss(tmp_path, monkeypatch):
+    with operated(tmp_path, "mixed", monkeypatch, "--enable-v2", size=2) as cluster:
+        lost, survivor = cluster.hosts
+        index = v2(survivor, "PUT", "/service/config", value="first")["modifiedIndex"]
+        v2(survivor, "PUT", "/service/config", value="second", prevIndex=index)
+        v2(survivor, "POST", "/service/queue", value="job")
+        v2(survivor, "PUT", "/_hidden", value="secret")
+        expected = tree(survivor)
+        wait_until_members_are_stored(cluster)
+        for host in cluster.hosts:
+            host.kill()
+        shutil.rmtree(lost.data_dir / "member")
+
+        rebuilt = balsadm("recover", "quorum", "--yes", "-w", "json")
+
+        assert rebuilt.code == 0, rebuilt.error + cluster.logs()
+        assert rebuilt.json["result"]["lost_writes"]["v2"] == []
+        assert tree(lost) == tree(survivor) == expected
+
+        (old,) = survivor.data_dir.glob("member.*")
+        v2(survivor, "PUT", "/later", value="1")
+        planned = balsadm("restore", str(old / "snap/db"), "--dry-run", "-w", "json")
+        restored = balsadm("restore", str(old), "--yes", "-w", "json")
+
+        assert [loss["count"] for loss in planned.json["result"]["lost_writes"]["v2"]] == [4, 4]
+        assert restored.code == 0, restored.error + cluster.logs()
+        assert restored.json["result"]["lost_writes"]["v2"][0] == {"member": "m1", "count": 1, "prefixes": ["/later"]}
+        assert tree(lost) == tree(survivor) == expected
+
+        for host in cluster.hosts:
+            host.kill()
+        (snap,) = survivor.data_dir.glob("member/snap/*.snap")
+        snap.write_bytes(snap.read_bytes()[:-1])
+
+        damaged = balsadm("recover", "quorum", "--from=m2", "--dry-run", "-w", "json").json["result"]["lost_writes"]
+
+        assert damaged["state"] == "some"
+        assert {loss["member"]: loss.get("count") for loss in damaged["v2"]} == {"m1": 3, "m2": None}
