@@ -9,9 +9,10 @@ import fcntl
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
@@ -29,8 +30,17 @@ def member_dir(path: str) -> str | None:
     return path if os.path.isfile(os.path.join(path, "snap", "db")) else None
 
 
+def refuse_special_files(path: str) -> None:
+    """Raises Problem if a data dir has a named pipe or a device in place of a file: reading it would never end."""
+    member = Path(member_dir(path) or path)
+    for file in (*member.glob("snap/*"), *member.glob("wal/*.wal")):
+        if file.exists() and not (file.is_file() or file.is_dir()):
+            raise Problem("no-db-file", code=USAGE, path=path, reason=f"{file} is not a regular file")
+
+
 def refuse_running(path: str) -> None:
     """Raises Problem if an etcd has the data dir open: its files would change while they are read."""
+    refuse_special_files(path)
     db = os.path.join(member_dir(path) or path, "snap", "db")
     if not os.path.isfile(db):
         return
@@ -45,6 +55,7 @@ def log_ahead(path: str) -> int | None:
     """The number of changes that only the WAL of a data dir has; None if damage makes it unknown."""
     member = member_dir(path) or path
     try:
+        refuse_special_files(member)
         with open_view(os.path.join(member, "snap", "db")) as view:
             applied = int.from_bytes(view.get(schema.META, schema.CONSISTENT_INDEX) or b"", "big")
         with scan_log(os.path.join(member, "wal")) as log:
@@ -52,7 +63,7 @@ def log_ahead(path: str) -> int | None:
                 return None
             later = log.entries(range(applied + 1, log.last_index + 1))
             return sum(1 for entry in later if entry.type == EntryType.NORMAL and entry.data)
-    except (OpsError, OSError):
+    except (Problem, OpsError, OSError):
         return None
 
 

@@ -1,89 +1,162 @@
 # shellcheck shell=sh
-# Finds old data directories and snapshots. Jobs and their scripts are only read.
+# shellcheck disable=SC2154 # the caller sets data_dir, wal_dir and data_user
+# Finds old data directories and snapshots. Jobs and their scripts are only read. Needs places.sh.
+# A record is KIND NUMBER NUMBER PATH. No path with a control character is printed, so a name cannot forge one.
 
-# The absolute paths in the small files whose names are on the input.
+# Prints the user and group IDs of root, the data's owner and the operator. The data may have been deleted.
+trusted_ids() {
+    echo 0 0
+    echo "${SUDO_UID:-$(id -u)} ${SUDO_GID:-$(id -g)}"
+    stat -L -c '%u %g' "$data_dir" "$data_dir/member"
+    for user in "$data_user" etcd; do
+        if [ -n "$user" ] && uid=$(id -u "$user"); then echo "$uid $(id -g "$user")"; fi
+    done
+}
+
+# KIND FILE
+print_file() {
+    case $2 in
+        *[[:cntrl:]]*) printf 'name 0 0 %s\n' "$(printf %s "$2" | tr '[:cntrl:]' '?')" ;;
+        *) stat -c "$1 %Y %s %n" "$2" ;;
+    esac
+}
+
+# A larger write could be mixed with the records of other places.
+line_by_line() { while IFS= read -r line; do printf '%s\n' "$line"; done; }
+
+# ---- jobs
+
+# The absolute paths in the files whose names are on the input.
 paths_in() {
     tr '\n' '\0' | xargs -0 -r grep -ohE '/[A-Za-z0-9_.@+/-]+' | grep -vE '^/+(dev|proc|sys)(/|$)' | sort -u |
         head -n 500
 }
 
-small_files() {
+small_trusted_files() {
     while IFS= read -r path; do
         if [ -f "$path" ]; then printf '%s\0' "$path"; fi
-    done | xargs -0 -r stat -L -c '%s %n' | awk '$1 < 65536 { sub(/^[0-9]+ /, ""); print }'
+    done | xargs -0 -r stat -L -c '%s %u %a %n' |
+        awk -v users=" $users" '$1 < 65536 && index(users, " " $2 " ") && $3 !~ /[2367]$/ { sub(/^[0-9 ]+/, ""); print }'
 }
 
-# The directories that jobs name, if they or the scripts that they call save snapshots.
-job_directories() {
+# FILES, one on each line. Searches the directories that they name, if they save snapshots.
+search_named_by() {
+    for path in $(printf %s "$1" | tr '\n' '\0' | xargs -0 -r grep -liE 'etcd|snapshot +save' | paths_in); do
+        in_place "$path" search_job_path "$path"
+    done
+}
+
+search_job_path() {
+    if [ ! -d "$1" ]; then set -- "${1%/*}"; fi
+    case ${1%/} in
+        '' | / | /usr | /var | /var/lib | /var/log | /etc | */bin | */sbin) ;;
+        *) files_below "${1%/}" 3 ;;
+    esac
+}
+
+search_jobs() {
+    users=$(trusted_ids | cut -d ' ' -f 1 | tr '\n' ' ')
     jobs=$(
         {
             printf '%s\n' /etc/crontab /etc/cron.*/* /etc/crontabs/* /var/spool/cron/* /var/spool/cron/crontabs/*
             for timer in /etc/systemd/system/*.timer; do echo "${timer%.timer}.service"; done
-        } | small_files
+        } | small_trusted_files
     )
-    { echo "$jobs"; echo "$jobs" | paths_in | small_files; } | tr '\n' '\0' |
-        xargs -0 -r grep -liE 'etcd|snapshot +save' | paths_in | while IFS= read -r path; do
-        if [ ! -d "$path" ]; then path=${path%/*}; fi
-        case ${path%/} in
-            '' | / | /usr | /var | /var/lib | /var/log | /etc | */bin | */sbin) ;;
-            *) if [ -d "$path" ]; then echo "${path%/}"; fi ;;
-        esac
-    done | sort -u | head -n 20
+    search_named_by "$jobs"
+    search_named_by "$(printf %s "$jobs" | paths_in | small_trusted_files)"
 }
 
-# DEPTH DIRECTORY...
+# ---- the search, which reads no content of a copy
+
+# DIRECTORY DEPTH. It leaves out the parts of balsadm's own backups, and the file that etcdctl is still writing.
 files_below() {
-    depth=$1
+    [ -d "$1" ] || return 0
+    find -H "$1" -mindepth 1 -maxdepth "$2" -name '*[[:cntrl:]]*' -prune -exec printf 'name 0 0 %s\n' "$1/*" \; -o \
+        -type d \( -name snap -o -name wal -o -name changes -o -name timelines \) -prune -o \
+        -type f -size +0 ! -name 'part-[0-9]*' ! -name '*.part' -exec stat -c 'file %Y %s %n' {} + |
+        head -n 50000 | line_by_line
+}
+
+# DIRECTORY PATTERN...
+directories_below() {
+    root=$1
     shift
-    files=$(find -H "$@" -maxdepth "$depth" \( -name snap -o -name wal \) -prune -o -type f -size +0 \
-        -exec stat -c 'file %Y %s %n' {} + | head -n 50000 | sort -k 2,2nr)
-    printf '%s\n' "$files" | awk '$3 % 4096 == 32 || /etcd|snap/'
-    # A copied db file has no hash, and may have any name. Its first page has bbolt's magic number.
-    printf '%s\n' "$files" | awk '$3 >= 16384 && $3 % 4096 == 0' | head -n 20 | while read -r _ time size path; do
-        if [ "$(od -An -tx1 -j 16 -N 4 "$path" | tr -d ' ')" = edda0ced ]; then
-            printf 'db %s %s %s\n' "$time" "$size" "$path"
-        fi
+    for pattern; do
+        for path in "$root"$pattern; do
+            # shellcheck disable=SC3013 # dash and BusyBox have -ef
+            if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$data_dir/member" ]; then
+                print_file directory "$path/snap/db"
+            fi
+        done
     done
 }
 
-# DATA-DIR WAL-DIR. Prints KIND TIME SIZE PATH.
-list_copies() {
-    {
-        stat -L -c 'began %W 0 %n' "${2:-$1/member/wal}"
-        # The first election begins term 2, so only a restore writes a raft snapshot of term 1.
-        stat -c 'restored %Y 0 %n' "$1"/member/snap/0000000000000001-*.snap
-        stat -c 'moved %Z 0 %n' "$1"/member.[0-9]*_*
-        stat -L -c 'job %Y 0 %n' /etc/systemd/system/*.wants/balsad-guard* /etc/systemd/system/*.wants/balsad-backup*
-        above=${1%/*} base=${1##*/}
-        for path in "$1"/* "$1"/*/member "$above"/member* "$above/$base"?* "$above"/*/member "$above"?*/"$base"/member \
-            /var/lib/etcd*/member /var/lib/etcd*/*/member /var/etcd*/member /data/etcd*/member /*.etcd/member \
-            ~/*/member /home/*/"$base"/member /opt/*/"$base"/member /srv/*/"$base"/member /"$base"/member \
-            ~/member* ~/*etcd* ~/*/*/member /backup*/member* /backup*/*/member /var/backup*/*/member /data/backup*/*/member \
-            /opt/backup*/*/member /srv/backup*/*/member /data*/*/member /data*/*/*etcd*/member /data*/*etcd*/*/member \
-            /etcd*/member /etcd*/*/member /var/etcd*/*/member /opt/*etcd*/member /opt/*etcd*/*/member \
-            /srv/*etcd*/member /srv/*etcd*/*/member /home/*/*etcd*/member /home/*etcd*/*/member; do
-            # shellcheck disable=SC3013 # dash and BusyBox have -ef
-            if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$1/member" ]; then
-                stat -L -c 'directory %Y %s %n' "$path/snap/db"
-            fi
-        done
-        # Any user can write there, so only directories of root and of the data's owner count.
-        find /tmp/*etcd* /tmp/member* /var/tmp/*etcd* /var/tmp/member* -maxdepth 3 \
-            ! -user 0 ! -user "$(stat -L -c %u "$1" || echo 0)" -prune -o \
-            -type f -path '*/snap/db' -exec stat -c 'directory %Y %s %n' {} +
-        # A db file or its directory that was renamed in place. A defragmentation writes db.tmp.
-        for path in "$1"/member/snap/db?* "$1"/member/snap?*/db "$1"/member/db* "$1"/db*; do
-            case $path in */db.tmp*) continue ;; esac
-            if [ -f "$path" ]; then stat -L -c 'file %Y %s %n' "$path"; fi
-        done
-        files_below 1 ~ "$1" "${above:-/}"
-        # shellcheck disable=SC2046 # these paths have no whitespace
-        files_below 3 $(job_directories) /var/backups /var/backup /backup* /data/backup* /opt/backup* /srv/backup* \
-            /var/lib/etcd?backup* /opt/etcd/backup* /var/lib/rancher/*/server/db/snapshots /opt/rke/etcd-snapshots
-    } 2> /dev/null
-    return 0
+# Any user can write there, so only directories of root and of the data's owner count.
+temporary_directories() {
+    find /tmp/*etcd* /tmp/member* /var/tmp/*etcd* /var/tmp/member* -maxdepth 3 -name '*[[:cntrl:]]*' -prune -o \
+        ! -user 0 ! -user "$(stat -L -c %u "$data_dir" || echo 0)" -prune -o \
+        -type f -path '*/snap/db' -exec stat -c 'directory %Y %s %n' {} + | line_by_line
 }
 
-pack_copy() { tar -chf - -C "${1%/*}/" "./${1##*/}"; }
+# START PATTERN FUNCTION ARGUMENT... Each path that matches is a place of its own, and the function's first argument.
+search() { in_place "$1$2" search_matches "$@"; }
 
-copy_kib() { du -skL "$1" | cut -f 1; }
+search_matches() {
+    start=$1 pattern=$2 action=$3
+    shift 3
+    for match in "$start"$pattern; do
+        case $match in
+            *[[:cntrl:]]*) print_file name "$match" ;;
+            *) in_place "$match" "$action" "$match" "$@" ;;
+        esac
+    done
+}
+
+own_data() {
+    stat -L -c 'began %W 0 %n' "$wal_dir"
+    stat -L -c 'own %Y 0 /' "$wal_dir"/*.wal "$data_dir"/member/snap/*.snap | sort | head -n 1
+    # The first election begins term 2, so only a restore writes a raft snapshot of term 1.
+    stat -c 'restored %Y 0 /' "$data_dir"/member/snap/0000000000000001-*.snap
+    stat -c 'moved %Z 0 %n' "$data_dir"/member.[0-9]*_* | line_by_line
+    stat -L -c 'job %Y 0 /' /etc/systemd/system/*.wants/balsad-guard* /etc/systemd/system/*.wants/balsad-backup*
+    # A db file or its directory that was renamed in place. A defragmentation writes db.tmp.
+    for path in "$data_dir"/member/snap/db?* "$data_dir"/member/snap?*/db "$data_dir"/member/db*; do
+        case $path in */db.tmp*) continue ;; esac
+        if [ -f "$path" ] && [ ! -L "$path" ]; then print_file file "$path"; fi
+    done
+    # The raft snapshots and the first entries still name members that have been removed.
+    {
+        cat "$data_dir"/member/snap/*.snap
+        head -c 16384 "$wal_dir"/0000000000000000-0000000000000000.wal
+    } | tr '\000' '\n' |
+        grep -oE '"/0/members/[0-9a-f]+/(a|raftA)ttributes"[^{}]*[{][^}]*|[{]"id":[0-9]+,"peerURLs":[^}]*' |
+        sed 's|^|member 0 0 /|' | line_by_line
+}
+
+list_copies() {
+    above=${data_dir%/*} base=${data_dir##*/}
+    in_place "$data_dir" own_data
+    in_place '/etc/cron*' search_jobs
+    in_place /tmp temporary_directories
+    search "$data_dir" '' directories_below '/*' '/*/member'
+    search "$data_dir" '?*' directories_below ''
+    search "$above" '/member*' directories_below ''
+    search "$above" '/*' directories_below /member
+    search "${above:-/}" '?*' directories_below "/$base/member"
+    search "/$base" '' directories_below /member
+    search / '*.etcd' directories_below /member
+    search ~ '' directories_below '/*/member' '/member*' '/*etcd*' '/*/*/member'
+    search /data '*' directories_below '/*/member' '/*/*etcd*/member' '/*etcd*/*/member'
+    search /home '/*' directories_below "/$base/member" '/*etcd*/member'
+    for parent in /opt /srv; do search "$parent" '/*' directories_below "/$base/member"; done
+    for names in 'var/lib/etcd*' 'var/etcd*' 'etcd*' 'opt/*etcd*' 'srv/*etcd*' 'home/*etcd*' \
+        'etc/kubernetes/tmp/kubeadm-backup-etcd*'; do
+        search / "$names" directories_below /member '/*/member'
+    done
+    for names in 'var/backup*' 'backup*' 'data/backup*' 'opt/backup*' 'srv/backup*' 'var/lib/etcd?backup*' \
+        'opt/etcd/backup*' 'var/lib/rancher/*/server/db/snapshots' opt/rke/etcd-snapshots; do
+        search / "$names" directories_below '/member*' '/*/member'
+        search / "$names" files_below 3
+    done
+    for parent in ~ "$data_dir" "${above:-/}" "$above/snapshots"; do search "$parent" '' files_below 1; done
+}

@@ -169,7 +169,13 @@ class Machine:
         return completed.output
 
     def fetch(
-        self, command: str, directory: str, *, is_gzipped: bool = False, advance: Callable[[int], object] = int
+        self,
+        command: str,
+        directory: str,
+        *,
+        is_gzipped: bool = False,
+        is_trusted: bool = True,
+        advance: Callable[[int], object] = int,
     ) -> None:
         """Unpack the tar archive that a command prints into a directory here.
 
@@ -190,7 +196,7 @@ class Machine:
                     archive.extraction_filter = getattr(tarfile, "tar_filter", None)  # from Python 3.11.4 on
                     # With the default, each read of 16 KiB copies the rest of the block.
                     archive.copybufsize = BLOCK_BYTES  # type: ignore[attr-defined]
-                    archive.extractall(directory)
+                    archive.extractall(directory, None if is_trusted else filter(_is_plain, archive))
             except (tarfile.TarError, EOFError, gzip.BadGzipFile, zlib.error) as error:
                 broken = error  # unless the command says why
 
@@ -206,6 +212,11 @@ class Machine:
         except HostFailed:
             return False
         return True
+
+
+def _is_plain(entry: tarfile.TarInfo) -> bool:
+    """A named pipe would block its reader, and a symbolic link would lead to files of this machine."""
+    return entry.isfile() or entry.isdir() or entry.islnk()
 
 
 def machine_of(host: MemberHost) -> Machine:

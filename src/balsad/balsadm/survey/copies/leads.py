@@ -1,6 +1,6 @@
 """The servers that are set up for a cluster, but are not in its member list. Fixes by hand corrupt exactly that list.
 
-A lead is a name and a peer URL from a member's `initial-cluster`, from the member list in a copy, or from the record.
+A lead is a name and a peer URL from a member's `initial-cluster` or raft snapshots, from a copy, or from the record.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import InstalledMember
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.facts import Facts, address
 
@@ -25,6 +26,11 @@ def initial_members(installation: Installation) -> list[KnownMember]:
     return [
         KnownMember(name=name, peer_urls=(url,)) for name, url in pairs if url.startswith("http") and "$" not in url
     ]
+
+
+def former_members(listing: HostListing) -> list[KnownMember]:
+    """The members that a member's own files still name, also after `initial-cluster` was shortened."""
+    return [KnownMember(name=name, peer_urls=(url,)) for name, url in listing.former_peers]
 
 
 def follow_leads(session: ClusterSession, facts: Facts, leads: Iterable[KnownMember]) -> list[Installation]:

@@ -23,6 +23,7 @@ from balsad.balsadm.history.log_entries import operation_of, store_request, writ
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.stored_copies import fetch_log
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.auth_and_leases import LOCK_IDS, StateMark, StoredState, read_state
@@ -239,13 +240,16 @@ def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPositi
     if not wal_dir:
         return replace(db.position(host.name), reason="it has no log")
     with scratch_dir(os.environ, "restores") as scratch:
-        return _with_log(replace(host, wal_dir=wal_dir), db, scratch)
+        return _with_log(replace(host, wal_dir=wal_dir), db, scratch, is_found=True)
 
 
-def _with_log(host: MemberHost, db: _DbState, directory: str) -> DataPosition:
+def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_found: bool = False) -> DataPosition:
     with tempfile.TemporaryDirectory(dir=directory) as copy:
         try:
-            HostWork(host, "").fetch("wal", copy)
+            if is_found:
+                fetch_log(host.ssh, host.wal_dir, copy)
+            else:
+                HostWork(host, "").fetch("wal", copy)
         except HostFailed as problem:
             return replace(db.position(host.name), reason=str(problem.facts["reason"]))
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=0.0)
