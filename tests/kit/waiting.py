@@ -5,7 +5,10 @@ import inspect
 import time
 
 TIMEOUT_S = 120.0
-"""Long enough for a heavily loaded machine. A passing test never waits this long."""
+"""The deadline that guards against hangs. It suits a heavily loaded machine, and a passing test never reaches it.
+
+A literal deadline belongs only where it is expected to expire: as a test's subject, or in one attempt of several.
+"""
 
 
 class WaitTimeout(Exception):

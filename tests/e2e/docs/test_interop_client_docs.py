@@ -16,6 +16,7 @@ from balsad.client import Client, sync
 from balsad.testing import Member
 from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import balsad, start
+from tests.kit.waiting import TIMEOUT_S
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "guides" / "python-client.md"
 PAGES = (PAGE, PAGE.with_name("python-locks.md"), PAGE.with_name("python-etcd3.md"))
@@ -38,7 +39,7 @@ def test_the_examples_work(capsys: pytest.CaptureFixture[str]) -> None:
     (blocking,) = (snippet for snippet in others if "balsad.client.sync" in snippet)
 
     async def scenario(url: str) -> None:
-        async with Client([url], timeout=30) as client:
+        async with Client([url], timeout=TIMEOUT_S) as client:
             names = {"client": client}
             for example in with_client:
                 code = compile(example, str(PAGE), "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
@@ -79,8 +80,8 @@ def test_the_example_of_tls_works(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
         secure = names["secure"]
         assert isinstance(secure, Client)
         async with secure:
-            await secure.kv.put("k", "v", timeout=30)
-            return (await secure.kv.get("k", timeout=30)).kvs[0].value
+            await secure.kv.put("k", "v", timeout=TIMEOUT_S)
+            return (await secure.kv.get("k", timeout=TIMEOUT_S)).kvs[0].value
 
     monkeypatch.chdir(tmp_path)
     with start(balsad(), tmp_path / "first", healthy=False) as plain:

@@ -15,6 +15,7 @@ from balsad.balsadm.base.journal import unfinished
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios
 from tests.kit.hosts.upgrades import scripted_release
+from tests.kit.waiting import TIMEOUT_S
 
 HOSTS = {
     "quota_is_raised_when_full": (1, 0),
@@ -52,10 +53,10 @@ def exceed_quota(cluster: TlsCluster) -> None:
 
 def quota_is_raised_when_full(cluster: TlsCluster) -> None:
     for number in range(20):
-        cluster.request(lambda client, number=number: client.kv.put(f"big/{number}", "x" * 100_000, timeout=30))
+        cluster.request(lambda client, number=number: client.kv.put(f"big/{number}", "x" * 100_000, timeout=TIMEOUT_S))
     exceed_quota(cluster)
     follow(cluster, cluster.balsadm("recover", "space", "--yes", code=1)["next"][0])
-    cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))
+    cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=TIMEOUT_S))
 
 
 def stopped_and_full(cluster: TlsCluster) -> None:
@@ -63,7 +64,7 @@ def stopped_and_full(cluster: TlsCluster) -> None:
     exceed_quota(cluster)
     cluster.hosts[0].run("systemctl stop etcd")
     follow(cluster, cluster.balsadm("recover", "space", "--yes", code=1)["next"][0])
-    cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=30))
+    cluster.request(lambda client: client.kv.put("big/new", "x" * 100_000, timeout=TIMEOUT_S))
 
 
 def late_crash(cluster: TlsCluster) -> None:
@@ -154,7 +155,7 @@ def closed_peer_port(cluster: TlsCluster) -> None:
     new.run(f"iptables -w -A {rule}")
     failed = cluster.balsadm("member", "add", "etcd02", "--host", new.address, "--yes", code=1)
     assert "peer-port-closed" in finding_ids(failed)
-    assert len(cluster.request(lambda client: client.cluster.members(timeout=30)).members) == 1
+    assert len(cluster.request(lambda client: client.cluster.members(timeout=TIMEOUT_S)).members) == 1
     new.run(f"iptables -w -D {rule}")
     follow(cluster, failed["next"][0])
 

@@ -15,6 +15,7 @@ from tests.e2e.operator import scenario_lifecycle
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios, server_command
+from tests.kit.waiting import TIMEOUT_S
 
 # By the first scenario: the numbers of installed members and of empty hosts.
 HOSTS = {
@@ -37,7 +38,7 @@ def run(cluster: TlsCluster, *words: str, killed: bool) -> dict:
 
 
 def members(cluster: TlsCluster) -> set[tuple[str, bool]]:
-    listed = cluster.request(lambda client: client.cluster.members(timeout=30)).members
+    listed = cluster.request(lambda client: client.cluster.members(timeout=TIMEOUT_S)).members
     return {(member.peerURLs[0], member.isLearner) for member in listed}
 
 
@@ -68,7 +69,7 @@ def remove(cluster: TlsCluster, host: SystemdHost, *, killed: bool = False) -> N
 
 def leader(cluster: TlsCluster) -> SystemdHost:
     for host, url in zip(cluster.hosts, cluster.urls, strict=True):
-        status = cluster.request(lambda client: client.maintenance.status(timeout=30), [url])
+        status = cluster.request(lambda client: client.maintenance.status(timeout=TIMEOUT_S), [url])
         if status.leader == status.header.member_id:
             return host
     raise AssertionError("no leader")
@@ -111,9 +112,9 @@ def all_restart(cluster: TlsCluster) -> None:
 
 def enable_authentication(cluster: TlsCluster) -> None:
     """The common name of the client certificate is the user."""
-    cluster.request(lambda client: client.auth.user_add("root", "secret", timeout=30))
-    cluster.request(lambda client: client.auth.user_grant_role("root", "root", timeout=30))
-    cluster.request(lambda client: client.auth.enable(timeout=30))
+    cluster.request(lambda client: client.auth.user_add("root", "secret", timeout=TIMEOUT_S))
+    cluster.request(lambda client: client.auth.user_grant_role("root", "root", timeout=TIMEOUT_S))
+    cluster.request(lambda client: client.auth.enable(timeout=TIMEOUT_S))
 
 
 def failed_learner(cluster: TlsCluster) -> None:

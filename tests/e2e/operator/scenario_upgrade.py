@@ -28,7 +28,7 @@ from tests.kit.hosts.upgrades import (
     scripted_release,
     tls_context,
 )
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 OLD, HELD, NEW = ["3.5"] * 3, ["3.5", "3.6", "3.6"], ["3.6"] * 3
 _PLANT_ZOMBIE = f"""
@@ -61,7 +61,9 @@ def release(cluster: TlsCluster, series: str) -> str:
 
 def follower_hosts(cluster: TlsCluster) -> list[SystemdHost]:
     """In the order in which they are upgraded."""
-    statuses = [cluster.request(lambda client: client.maintenance.status(timeout=30), [url]) for url in cluster.urls]
+    statuses = [
+        cluster.request(lambda client: client.maintenance.status(timeout=TIMEOUT_S), [url]) for url in cluster.urls
+    ]
     return [
         host for host, status in zip(cluster.hosts, statuses, strict=True) if status.leader != status.header.member_id
     ]
@@ -125,7 +127,7 @@ def round_trip(cluster: TlsCluster) -> None:
                 assert "--feature-gates=InitialCorruptCheck=true" in first and "--compaction-batch-limit=500" in first
                 assert "\ncorrupt-check-time: 600000000000" in second
             keys = cluster.request(lambda client, at=revision: client.kv.get("load/", prefix=True, revision=at)).kvs
-            cluster.request(lambda client, value=str(number): client.kv.put("step", value, timeout=30))
+            cluster.request(lambda client, value=str(number): client.kv.put("step", value, timeout=TIMEOUT_S))
             time.sleep(3)  # a time resolves to the changes that were archived by then
             moments.append((revision, {kv.key for kv in keys}, f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"))
     assert configuration(cluster) == before
@@ -192,7 +194,7 @@ def check_findings(cluster: TlsCluster) -> None:
     third.write("/run/plant.py", _PLANT_ZOMBIE)
     third.run(f"{sys.executable} /run/plant.py && systemctl start etcd")
     for _ in range(12):
-        cluster.request(lambda client: client.maintenance.alarms(timeout=30), cluster.urls[:1])
+        cluster.request(lambda client: client.maintenance.alarms(timeout=TIMEOUT_S), cluster.urls[:1])
     cluster.wait_until_serving()
 
     pids = cluster.pids()
@@ -274,7 +276,7 @@ def unreachable_host(cluster: TlsCluster) -> None:
         assert "host-unreachable" in ids(upgrade(cluster, *command, code=4))
         watcher.join()
         others = [url for url in cluster.urls if victim.address not in url]
-        cluster.request(lambda client: client.kv.put("load/meanwhile", "x", timeout=30), others)
+        cluster.request(lambda client: client.kv.put("load/meanwhile", "x", timeout=TIMEOUT_S), others)
         cluster.acknowledged.add(b"load/meanwhile")
         hidden.rename(ssh_entry)
         victim.run(f"ip link set near-{victim.name} up")

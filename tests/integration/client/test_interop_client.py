@@ -26,10 +26,10 @@ from balsad.errors import (
 )
 from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import Member, program, programs, start
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = [pytest.mark.real]
 
-TIMEOUT = 10.0
 Main = Callable[[Client], Coroutine[Any, Any, None]]
 
 
@@ -70,12 +70,12 @@ def run(request: pytest.FixtureRequest, member: Member) -> Callable[[Main], None
 def test_keys(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
         kv = client.kv
-        await kv.delete("", from_key=True, timeout=TIMEOUT)
-        first = await kv.put("a", "1", timeout=TIMEOUT)
-        again = await kv.put("a", b"\xff\0", prev_kv=True, timeout=TIMEOUT)
+        await kv.delete("", from_key=True, timeout=TIMEOUT_S)
+        first = await kv.put("a", "1", timeout=TIMEOUT_S)
+        again = await kv.put("a", b"\xff\0", prev_kv=True, timeout=TIMEOUT_S)
         assert again.prev_kv is not None
         assert again.prev_kv.value == b"1"
-        await kv.put("a/b", "2", timeout=TIMEOUT)
+        await kv.put("a/b", "2", timeout=TIMEOUT_S)
         assert [item.key for item in (await kv.get("a", prefix=True)).kvs] == [b"a", b"a/b"]
         assert (await kv.get("a", revision=first.header.revision)).kvs[0].value == b"1"
         assert (await kv.get("a", prefix=True, count_only=True)).count == 2
@@ -97,7 +97,7 @@ def test_keys(run: Callable[[Main], None]) -> None:
 
 def test_transactions(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
-        await client.kv.put("t", "1", timeout=TIMEOUT)
+        await client.kv.put("t", "1", timeout=TIMEOUT_S)
         response = await client.kv.txn(
             [compare("t", "value", "=", "1"), compare("t", "version", ">", 0)],
             [put_request("t", "2"), get_request("t")],
@@ -116,7 +116,7 @@ def test_transactions(run: Callable[[Main], None]) -> None:
 
 def test_watches(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
-        revision = (await client.kv.put("w/1", "1", timeout=TIMEOUT)).header.revision
+        revision = (await client.kv.put("w/1", "1", timeout=TIMEOUT_S)).header.revision
         watcher = client.watch.watch("w/", prefix=True, revision=revision, prev_kv=True)
         quiet = client.watch.watch("w/", prefix=True, filters=[m.WatchCreateRequest.NOPUT])
         response = await anext(watcher)
@@ -137,7 +137,7 @@ def test_watches(run: Callable[[Main], None]) -> None:
 def test_a_watch_of_a_compacted_revision(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
         for number in range(3):
-            last = await client.kv.put("c", str(number), timeout=TIMEOUT)
+            last = await client.kv.put("c", str(number), timeout=TIMEOUT_S)
         await client.kv.compact(last.header.revision)
         watcher = client.watch.watch("c", revision=1)
         with pytest.raises(CompactedError):
@@ -150,7 +150,7 @@ def test_a_watch_of_a_compacted_revision(run: Callable[[Main], None]) -> None:
 def test_many_watchers_on_one_stream(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
         count = 200
-        base = (await client.kv.put("base", "", timeout=TIMEOUT)).header.revision
+        base = (await client.kv.put("base", "", timeout=TIMEOUT_S)).header.revision
         watchers = [client.watch.watch(f"many/{number}", revision=base + 1) for number in range(count)]
         for number in range(count):
             await client.kv.put(f"many/{number}", str(number))
@@ -162,7 +162,7 @@ def test_many_watchers_on_one_stream(run: Callable[[Main], None]) -> None:
 
 def test_leases(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
-        lease = await client.lease.grant(60, timeout=TIMEOUT)
+        lease = await client.lease.grant(60, timeout=TIMEOUT_S)
         await client.kv.put("leased", "", lease=lease.ID)
         left = await client.lease.time_to_live(lease.ID, keys=True)
         assert (left.grantedTTL, list(left.keys)) == (60, [b"leased"])
@@ -218,7 +218,7 @@ def test_an_election(run: Callable[[Main], None]) -> None:
 
 def test_maintenance_and_membership(run: Callable[[Main], None]) -> None:
     async def main(client: Client) -> None:
-        members = (await client.cluster.members(timeout=TIMEOUT)).members
+        members = (await client.cluster.members(timeout=TIMEOUT_S)).members
         assert len(members) == 1
         status = await client.maintenance.status()
         assert status.leader == members[0].ID
@@ -233,7 +233,7 @@ def test_maintenance_and_membership(run: Callable[[Main], None]) -> None:
         assert hashlib.sha256(data[:-32]).digest() == data[-32:]
         await client.sync()
         assert client.endpoints == list(members[0].clientURLs)
-        assert (await client.kv.get("x", timeout=TIMEOUT)).count == 0
+        assert (await client.kv.get("x", timeout=TIMEOUT_S)).count == 0
 
     run(main)
 
@@ -244,7 +244,7 @@ def test_users_and_their_tokens(name: str, runner: Any, tmp_path: Path) -> None:
     with start(program(name), tmp_path / "data", "--bcrypt-cost=4") as member:
 
         async def furnish(client: Client) -> None:
-            await client.auth.user_add("root", "rpw", timeout=TIMEOUT)
+            await client.auth.user_add("root", "rpw", timeout=TIMEOUT_S)
             await client.auth.role_add("root")
             await client.auth.user_grant_role("root", "root")
             await client.auth.user_add("u", "pw")
@@ -254,7 +254,7 @@ def test_users_and_their_tokens(name: str, runner: Any, tmp_path: Path) -> None:
             await client.auth.enable()
 
         async def as_root(client: Client) -> None:
-            assert (await client.auth.status(timeout=TIMEOUT)).enabled
+            assert (await client.auth.status(timeout=TIMEOUT_S)).enabled
             assert list((await client.auth.user_get("u")).roles) == ["r"]
             # With a token the server does not know, the client asks for another.
             client.channel.token = "nonsense.1"
@@ -263,7 +263,7 @@ def test_users_and_their_tokens(name: str, runner: Any, tmp_path: Path) -> None:
                 await client.auth.user_get("nobody")
 
         async def as_user(client: Client) -> None:
-            await client.kv.put("a/1", "x", timeout=TIMEOUT)
+            await client.kv.put("a/1", "x", timeout=TIMEOUT_S)
             with pytest.raises(PermissionDeniedError):
                 await client.kv.put("b", "x")
             watcher = client.watch.watch("a/", prefix=True, revision=1)
@@ -294,8 +294,8 @@ def test_certificates(name: str, runner: Any, tmp_path: Path) -> None:
     flags.append("--client-cert-auth")
 
     async def main(client: Client) -> None:
-        await client.kv.put("k", bytes(300_000), timeout=TIMEOUT)
-        assert (await client.kv.get("k", timeout=TIMEOUT)).kvs[0].value == bytes(300_000)
+        await client.kv.put("k", bytes(300_000), timeout=TIMEOUT_S)
+        assert (await client.kv.get("k", timeout=TIMEOUT_S)).kvs[0].value == bytes(300_000)
 
     async def refused(client: Client) -> None:
         assert await client.channel.wire() is None  # waits for the handshake to fail

@@ -18,8 +18,6 @@ from tests.kit.processes.servers import balsad, start
 from tests.kit.processes.tool_pair import Tool, ours_commands
 from tests.kit.waiting import wait_until
 
-WAIT_S = 120.0
-
 
 @pytest.fixture
 def tool(tmp_path: Path) -> Iterator[Tool]:

@@ -15,11 +15,9 @@ import pytest
 from tests.kit.processes.servers import Program, balsad, program, programs, start, subjects
 from tests.kit.processes.tool_pair import Printed, Tool, ours_commands
 from tests.kit.real import etcd_351, real_etcdctl
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.real]
-
-WAIT_S = 120.0
 
 
 @contextlib.contextmanager
@@ -68,7 +66,7 @@ class Waiting:
         wait_until(
             lambda: self.path.read_bytes().count(b"\n") >= lines,
             lambda: f"{self.tool.name} printed only {self.path.read_bytes()!r}",
-            timeout_s=WAIT_S,
+            timeout_s=TIMEOUT_S,
             interval_s=0.02,
         )
 
@@ -78,7 +76,7 @@ class Waiting:
         return self.ended()
 
     def ended(self) -> Printed:
-        status = self.process.wait(WAIT_S)
+        status = self.process.wait(TIMEOUT_S)
         self.process.stdin.close()
         err = self.tool.mask(self.path.with_suffix(".err").read_bytes())
         errors = "\n".join(line for line in err.splitlines() if not line.startswith('{"level"'))
@@ -290,13 +288,13 @@ def test_a_mirror_copies_and_follows(pair: list[Tool]) -> None:
         wait_until(
             lambda: "b\n2" in other.run(f"etcdctl get --prefix copy-of-{name}/").out,
             "nothing was copied",
-            timeout_s=WAIT_S,
+            timeout_s=TIMEOUT_S,
         )
         tool.run(f"etcdctl put {name}/c 3; etcdctl del {name}/a; etcdctl put elsewhere x")
         wait_until(
             lambda: "c\n3" in other.run(f"etcdctl get --prefix copy-of-{name}/").out,
             "nothing was followed",
-            timeout_s=WAIT_S,
+            timeout_s=TIMEOUT_S,
         )
         wait_until(lambda: not other.run(f"etcdctl get copy-of-{name}/a").out, "the deletion is mirrored")
         copied = other.run("etcdctl get --prefix copy-of").out

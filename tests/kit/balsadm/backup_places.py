@@ -25,7 +25,7 @@ import pytest
 
 from balsad.base.ports import HeldPort
 from tests.kit.fakes.gcs_put import with_xml_put
-from tests.kit.waiting import wait_for_success, wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_for_success, wait_until
 
 Place = tuple[str, dict[str, Any]]
 
@@ -86,7 +86,7 @@ def sftp(scratch: Path, launcher: Sequence[str] = ()) -> Iterator[Place]:
         yield url, {"ssh-key": str(scratch / "user"), "known-hosts": str(known)}
     finally:
         server.terminate()
-        server.wait(10)
+        server.wait(TIMEOUT_S)
         port.release()
 
 
@@ -168,13 +168,13 @@ def _emulator(scratch: Path, command: list[str], environ: dict[str, str]) -> Ite
         yield endpoint
     finally:
         server.terminate()
-        server.wait(10)
+        server.wait(TIMEOUT_S)
 
 
 def _ask(url: str, method: str, fields: dict[str, str], body: bytes = b"") -> None:
     """Send a request that bypasses any proxy and must succeed."""
     request = urllib.request.Request(url, data=body or None, headers=fields, method=method)
-    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=30).close()
+    urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT_S).close()
 
 
 PLACES = {"folder": folder, "s3": s3, "azure": azure, "gcs": gcs, "sftp": sftp}

@@ -18,6 +18,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.certs.authority import Authority
 from tests.kit.clients.auth_calls import ROOT, AuthCalls, connect
 from tests.kit.processes.servers import HeldPort, Member, Program, start
+from tests.kit.waiting import TIMEOUT_S
 
 ASKERS: Final = ("nobody", "wrong token", "guest", "reader", "writer", "certificate of reader", "root")
 KEY: Final = b"k"
@@ -53,7 +54,7 @@ class Asker:
         path = f"/{method}" if "." in method else f"/etcdserverpb.{method}"
         # A stream may stay open: only its first response is needed.
         stub = self._calls.channel.stream_stream(path, request_serializer=type(request).SerializeToString)
-        responses = stub(iter([request]), timeout=10, metadata=self._metadata)
+        responses = stub(iter([request]), timeout=TIMEOUT_S, metadata=self._metadata)
         try:
             response = next(responses)
         except StopIteration:

@@ -13,7 +13,7 @@ import grpc
 
 from balsad.server.proto import rpc_pb2
 from tests.kit.real import real_etcd
-from tests.kit.waiting import wait_for_success
+from tests.kit.waiting import TIMEOUT_S, wait_for_success
 
 M = TypeVar("M")
 
@@ -68,7 +68,7 @@ class RealEtcd:
             request_serializer=lambda message: message.SerializeToString(),
             response_deserializer=response_type.FromString,  # type: ignore[attr-defined]
         )
-        result: M = call(request, timeout=10)
+        result: M = call(request, timeout=TIMEOUT_S)
         return result
 
     def range(self, request: rpc_pb2.RangeRequest) -> rpc_pb2.RangeResponse:

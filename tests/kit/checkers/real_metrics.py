@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tests.kit.judges import judge
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 
 def _free_ports(count: int) -> list[int]:
@@ -46,7 +46,7 @@ def real_member(folder: Path, *flags: str) -> Iterator[str]:
 
 
 def _get(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=10) as response:
+    with urllib.request.urlopen(url, timeout=TIMEOUT_S) as response:
         return str(response.read().decode())
 
 

@@ -10,8 +10,8 @@ import grpc
 
 from balsad.server.proto import auth_pb2
 from balsad.server.proto import rpc_pb2 as rpc
+from tests.kit.waiting import TIMEOUT_S
 
-TIMEOUT_S = 30.0
 ROOT = ("root", "rpw")
 
 RESPONSES: dict[str, Any] = {

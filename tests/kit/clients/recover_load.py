@@ -14,7 +14,7 @@ from balsad.client.loops import SmallLoop, sleep
 from balsad.errors import CompactedError, RequestError
 from balsad.server.embed import open_member
 from tests.kit.hosts.recover_hosts import Hosts
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 PREFIX = "load/"
 PAUSE_S = 0.1
@@ -115,7 +115,7 @@ def keys_of(cluster: Hosts) -> set[bytes]:
     async def ask() -> set[bytes]:
         client = cluster.client()
         try:
-            return {kv.key for kv in (await client.kv.get(PREFIX, prefix=True, keys_only=True, timeout=20)).kvs}
+            return {kv.key for kv in (await client.kv.get(PREFIX, prefix=True, keys_only=True, timeout=TIMEOUT_S)).kvs}
         finally:
             await client.close()
 

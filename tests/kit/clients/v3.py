@@ -10,8 +10,7 @@ from typing import Any
 import grpc
 
 from balsad.server.proto import rpc_pb2 as rpc
-
-TIMEOUT_S = 30.0
+from tests.kit.waiting import TIMEOUT_S
 
 
 class V3:

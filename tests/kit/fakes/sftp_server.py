@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from tests.kit.waiting import TIMEOUT_S
+
 with warnings.catch_warnings():
     warnings.simplefilter("ignore")
     import asyncssh
@@ -59,7 +61,7 @@ def sftp_server(scratch: Path, *, has_links: bool = True, calls_max: int = 0) ->
     loop = asyncio.new_event_loop()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
-    server = asyncio.run_coroutine_threadsafe(serve(), loop).result(30)
+    server = asyncio.run_coroutine_threadsafe(serve(), loop).result(TIMEOUT_S)
     port = server.get_port()
     known = f"[127.0.0.1]:{port} {host.export_public_key().decode()}"
     (scratch / "known_hosts").write_text(known)
@@ -67,7 +69,7 @@ def sftp_server(scratch: Path, *, has_links: bool = True, calls_max: int = 0) ->
         settings = {"ssh-key": str(scratch / "user"), "known-hosts": str(scratch / "known_hosts")}
         yield f"sftp://backup@127.0.0.1:{port}{scratch}/backups", settings
     finally:
-        asyncio.run_coroutine_threadsafe(_end(server, connections), loop).result(30)
+        asyncio.run_coroutine_threadsafe(_end(server, connections), loop).result(TIMEOUT_S)
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()

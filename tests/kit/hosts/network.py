@@ -19,6 +19,8 @@ import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 
+from tests.kit.waiting import TIMEOUT_S
+
 SUBNET = "10.99.0"
 FRAME_BYTES_MAX = 65536
 
@@ -33,7 +35,7 @@ class NoTapsError(Exception):
 
 
 def command(*words: str) -> None:
-    done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=30)
+    done = subprocess.run(words, capture_output=True, text=True, check=False, timeout=TIMEOUT_S)
     if done.returncode != 0:
         raise RuntimeError(f"{' '.join(words)}: {(done.stderr or done.stdout).strip()}")
 

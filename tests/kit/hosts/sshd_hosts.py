@@ -18,6 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tests.kit.processes.sandbox import ROOT
+from tests.kit.waiting import TIMEOUT_S
 
 SECRET = f"s{secrets.token_hex(8)}"
 """The part of the password that no quoting changes. It is new in each run, because hosts see the machine's files."""
@@ -91,7 +92,7 @@ def in_terminal(host, line, answer):
                     prompts.append(last.strip())
                     answered = len(shown)
                     os.write(controller, answer(last).encode())
-        return process.wait(30), shown.decode(), prompts
+        return process.wait(TIMEOUT_S), shown.decode(), prompts
     finally:
         os.close(controller)
         print(shown.decode(errors="replace"), flush=True)

@@ -34,7 +34,7 @@ from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.processes.servers import balsad, newest, real_34
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 UNIT = "/usr/lib/systemd/system/etcd.service"
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
@@ -208,7 +208,7 @@ class TlsCluster:
                 key, urls = f"load/{self._loads}/{number}".encode(), self.urls
                 try:
                     urls = [*urls[number % len(urls) :], *urls[: number % len(urls)]]
-                    self.request(lambda client, key=key: client.kv.put(key, "x", timeout=20), urls)
+                    self.request(lambda client, key=key: client.kv.put(key, "x", timeout=TIMEOUT_S), urls)
                     self.acknowledged.add(key)
                 except RequestError as error:
                     failures.append(error)
@@ -229,7 +229,7 @@ class TlsCluster:
 
     def assert_no_write_lost(self) -> None:
         for url in self.urls:
-            response = self.request(lambda client: client.kv.get("load/", prefix=True, timeout=30), [url])
+            response = self.request(lambda client: client.kv.get("load/", prefix=True, timeout=TIMEOUT_S), [url])
             assert not self.acknowledged - {kv.key for kv in response.kvs}, url
 
     # ---- balsadm and the hosts

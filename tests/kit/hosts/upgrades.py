@@ -18,7 +18,7 @@ from balsad.client.loops import SmallLoop
 from balsad.client.messages import Permission
 from balsad.errors import RequestError
 from tests.kit.hosts.tls_cluster import MANIFEST, UNIT, TlsCluster, server_command
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 PASSWORD = "correct horse"
 
@@ -111,7 +111,7 @@ def version_pages(cluster: TlsCluster) -> list[dict[str, str]]:
     )
     pages = []
     for url in cluster.urls:
-        with opener.open(f"{url}/version", timeout=30) as response:
+        with opener.open(f"{url}/version", timeout=TIMEOUT_S) as response:
             pages.append(json.load(response))
     return pages
 
@@ -121,11 +121,11 @@ def assert_state(cluster: TlsCluster, servers: list[str], cluster_version: str) 
     pages = version_pages(cluster)
     assert sorted(page["etcdserver"][:3] for page in pages) == servers, pages
     assert {page["etcdcluster"][:3] for page in pages} == {cluster_version}, pages
-    revision = cluster.request(lambda client: client.kv.get("x", timeout=30)).header.revision
+    revision = cluster.request(lambda client: client.kv.get("x", timeout=TIMEOUT_S)).header.revision
 
     async def hash_of(client: Client) -> int:
-        await client.kv.get("x", timeout=30)
-        return (await client.maintenance.hash_kv(revision, timeout=30)).hash
+        await client.kv.get("x", timeout=TIMEOUT_S)
+        return (await client.maintenance.hash_kv(revision, timeout=TIMEOUT_S)).hash
 
     assert len({cluster.request(hash_of, [url]) for url in cluster.urls}) == 1
     return revision

@@ -17,6 +17,7 @@ import pytest
 
 from tests.kit.processes.failures import cause
 from tests.kit.processes.servers import clean_environment
+from tests.kit.waiting import TIMEOUT_S
 
 SKIPPED = 77  # the body's exit status that means: not possible here
 INTO = ("unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -43,7 +44,7 @@ def why_not() -> str:
             [*INTO, "sh", "-c", PROBE],
             capture_output=True,
             text=True,
-            timeout=30,
+            timeout=TIMEOUT_S,
             stdin=subprocess.DEVNULL,
             check=False,
         )

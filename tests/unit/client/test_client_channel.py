@@ -28,6 +28,7 @@ from balsad.errors import (
     PermissionDeniedError,
 )
 from balsad.server.proto import rpc_pb2 as rpc
+from tests.kit.waiting import TIMEOUT_S
 
 Handler = Callable[[bytes, grpc.ServicerContext], bytes]
 
@@ -116,7 +117,7 @@ def test_a_call_and_its_metadata(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
-            response = await client.kv.get("k", timeout=5.0)
+            response = await client.kv.get("k", timeout=TIMEOUT_S)
         assert response.kvs[0].value == b"v"
 
     run(main)
@@ -133,7 +134,7 @@ def test_many_calls_at_once(server: Server, run: Run) -> None:
         async with Client([server.address], loop=loop) as client:
 
             async def get_count(number: int) -> int:
-                return (await client.kv.get("k", limit=number, timeout=10.0)).count
+                return (await client.kv.get("k", limit=number, timeout=TIMEOUT_S)).count
 
             tasks = [loop.create_task(get_count(number)) for number in range(100)]
             assert [await task for task in tasks] == list(range(100))
@@ -149,7 +150,7 @@ def test_a_large_request_and_a_large_answer(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
-            assert (await client.kv.get(big, timeout=20.0)).kvs[0].value == big * 3
+            assert (await client.kv.get(big, timeout=TIMEOUT_S)).kvs[0].value == big * 3
 
     run(main)
 
@@ -163,12 +164,12 @@ def test_etcds_errors_have_classes_and_others_their_status(server: Server, run: 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
             with pytest.raises(EmptyKeyError):
-                await client.kv.put("", timeout=5.0)
+                await client.kv.put("", timeout=TIMEOUT_S)
             with pytest.raises(RpcError, match="rpc error: code = Unknown desc = boom \u00e9") as raised:
-                await client.kv.delete("k", timeout=5.0)
+                await client.kv.delete("k", timeout=TIMEOUT_S)
             assert raised.value.status == 2
             with pytest.raises(RpcError, match="code = Unimplemented"):
-                await client.kv.compact(1, timeout=5.0)
+                await client.kv.compact(1, timeout=TIMEOUT_S)
 
     run(main)
 
@@ -184,14 +185,14 @@ def test_reads_are_retried_and_writes_are_not(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
-            assert (await client.kv.get("k", timeout=10.0)).count == 1
+            assert (await client.kv.get("k", timeout=TIMEOUT_S)).count == 1
             with pytest.raises(NoLeaderError):
-                await client.kv.put("k", timeout=10.0)
+                await client.kv.put("k", timeout=TIMEOUT_S)
             assert server.calls.count("Put") == 1
             # Who says that it does no harm twice is heard.
             server.on["Put"] = unavailable_at_first
             server.calls.clear()
-            await client.kv.put("k", timeout=10.0, retry=True)
+            await client.kv.put("k", timeout=TIMEOUT_S, retry=True)
             assert server.calls.count("Put") == 4
 
     run(main)
@@ -209,7 +210,7 @@ def test_what_a_learner_refuses_goes_to_a_voter(server: Server, run: Run) -> Non
         async with Client([learner.address, server.address], loop=loop) as client:
             # Until the learner, whose connection may be the later one, had its turn.
             while not learner.calls:
-                await client.kv.put("k", timeout=10.0)
+                await client.kv.put("k", timeout=TIMEOUT_S)
         async with Client([learner.address], loop=loop) as client:
             with pytest.raises(NotSupportedForLearnerError):
                 await client.kv.put("k", timeout=10.0)
@@ -237,7 +238,7 @@ def test_a_late_answer(server: Server, run: Run) -> None:
             with pytest.raises(CallTimeoutError):
                 await client.kv.get("k", timeout=2.0)
             server.on["Range"] = found(b"v")
-            assert (await client.kv.get("k", timeout=5.0)).count == 1
+            assert (await client.kv.get("k", timeout=TIMEOUT_S)).count == 1
 
     run(main)
     go_on.set()
@@ -304,7 +305,7 @@ def test_a_server_that_starts_later_is_found(run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([address], loop=loop) as client:
-            call = loop.create_task(client.kv.get("k", timeout=10.0))
+            call = loop.create_task(client.kv.get("k", timeout=TIMEOUT_S))
             await sleep(loop, 0.2)
             server.start(address)
             assert (await call).count == 1
@@ -323,15 +324,15 @@ def test_endpoints_rotate_and_a_dead_one_is_skipped(server: Server, run: Run) ->
 
     async def main(loop: Any) -> None:
         async with Client([server.address, closed_port(), other.address], loop=loop) as client:
-            await client.kv.get("k", timeout=5.0)
+            await client.kv.get("k", timeout=TIMEOUT_S)
             while sum(link.usable for link in client.channel.links) < 2:
                 await sleep(loop, 0.01)
-            values = [(await client.kv.get("k", timeout=5.0)).kvs[0].value for _ in range(6)]
+            values = [(await client.kv.get("k", timeout=TIMEOUT_S)).kvs[0].value for _ in range(6)]
             assert sorted(values) == [b"a"] * 3 + [b"b"] * 3
             other.stop()
             while sum(link.usable for link in client.channel.links) > 1:
                 await sleep(loop, 0.01)
-            values = [(await client.kv.get("k", timeout=5.0)).kvs[0].value for _ in range(3)]
+            values = [(await client.kv.get("k", timeout=TIMEOUT_S)).kvs[0].value for _ in range(3)]
             assert values == [b"a"] * 3
 
     try:
@@ -356,7 +357,7 @@ def test_a_read_survives_the_loss_of_its_server(server: Server, run: Run) -> Non
 
     async def main(loop: Any) -> None:
         async with Client([server.address, other.address], loop=loop) as client:
-            call = loop.create_task(client.kv.get("k", timeout=10.0))
+            call = loop.create_task(client.kv.get("k", timeout=TIMEOUT_S))
             while not reached.is_set():
                 await sleep(loop, 0.01)
             stuck_one, free_one = (server, other) if server.calls else (other, server)
@@ -395,7 +396,7 @@ def test_a_refused_token_is_renewed_once(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], user="root", password="secret", loop=loop) as client:
-            await client.kv.put("k", timeout=5.0)
+            await client.kv.put("k", timeout=TIMEOUT_S)
 
     run(main)
     assert server.calls == ["Authenticate", "Put", "Authenticate", "Put"]
@@ -414,7 +415,7 @@ def test_a_concurrent_auth_change_does_not_fail_a_call(server: Server, run: Run)
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
-            await client.kv.put("k", timeout=30.0)
+            await client.kv.put("k", timeout=TIMEOUT_S)
 
     run(main)
     assert server.calls == ["Put"] * 3
@@ -468,7 +469,7 @@ def test_a_user_where_none_is_needed(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], user="root", password="secret", loop=loop) as client:
-            assert (await client.kv.get("k", timeout=5.0)).count == 1
+            assert (await client.kv.get("k", timeout=TIMEOUT_S)).count == 1
 
     run(main)
     assert "token" not in server.metadata[-1]
@@ -480,7 +481,7 @@ def test_a_stream_of_the_server(server: Server, run: Run) -> None:
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
-            seen = [response.blob async for response in client.maintenance.snapshot(timeout=20.0)]
+            seen = [response.blob async for response in client.maintenance.snapshot(timeout=TIMEOUT_S)]
         assert seen == blobs
 
     run(main)
@@ -524,7 +525,7 @@ def test_a_stream_that_fails(server: Server, run: Run) -> None:
         async with Client([server.address], loop=loop) as client:
             seen = []
             with pytest.raises(PermissionDeniedError):
-                async for response in client.maintenance.snapshot(timeout=5.0):
+                async for response in client.maintenance.snapshot(timeout=TIMEOUT_S):
                     seen.append(response.blob)
             assert seen == [b"x"]
 

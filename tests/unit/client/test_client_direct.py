@@ -15,7 +15,7 @@ from balsad.client.sync import Client
 from balsad.errors import CompactedError
 from balsad.testing import Member
 from tests.kit.programs.interrupted_call import interrupt_call
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ def member() -> Iterator[Member]:
 
 @pytest.fixture
 def client(member: Member) -> Iterator[Client]:
-    with Client([member.endpoint], timeout=30) as client:
+    with Client([member.endpoint], timeout=TIMEOUT_S) as client:
         use(client)
         yield client
 
@@ -53,7 +53,7 @@ def use(client: Client, calls: int = 60) -> None:
 
 
 def test_the_first_call_runs_in_the_background_thread_and_frequent_calls_directly(member: Member) -> None:
-    with Client([member.endpoint], timeout=30) as client:
+    with Client([member.endpoint], timeout=TIMEOUT_S) as client:
         assert not runs_directly(client)
         use(client)
 
@@ -114,7 +114,7 @@ def test_close_ends_a_call_of_another_thread(member: Member, client: Client) -> 
     thread.start()
     member.pause()
     client.close()
-    thread.join(20)
+    thread.join(TIMEOUT_S)
     member.resume()
 
     assert len(ended) == 1
@@ -145,12 +145,12 @@ print("done")
 
 
 def test_a_token_that_is_no_longer_known_is_renewed(member: Member) -> None:
-    with Client([member.endpoint], timeout=30) as root:
+    with Client([member.endpoint], timeout=TIMEOUT_S) as root:
         root.auth.user_add("root", "secret")
         root.auth.role_add("root")
         root.auth.user_grant_role("root", "root")
         root.auth.enable()
-    with Client([member.endpoint], user="root", password="secret", timeout=30) as client:
+    with Client([member.endpoint], user="root", password="secret", timeout=TIMEOUT_S) as client:
         use(client)
         # Any change of users makes tokens old; simple tokens are gone with a restart.
         client.auth.user_add("other", "secret")

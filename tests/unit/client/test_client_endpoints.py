@@ -7,6 +7,7 @@ import pytest
 from balsad.client.endpoints import Endpoint
 from balsad.client.sync import Client
 from balsad.testing import Member
+from tests.kit.waiting import TIMEOUT_S
 
 
 @pytest.mark.parametrize(
@@ -78,6 +79,6 @@ def test_local_only_addresses(text: str, is_loopback: bool) -> None:
 
 
 def test_one_endpoint_may_be_a_str() -> None:
-    with Member() as member, Client(member.url, timeout=30) as client:
+    with Member() as member, Client(member.url, timeout=TIMEOUT_S) as client:
         client.kv.put("a", "1")
         assert client.kv.get("a").kvs[0].value == b"1"

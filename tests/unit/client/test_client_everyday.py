@@ -13,6 +13,7 @@ from balsad.client import sync
 from balsad.client.errors import LeaseExpiredError
 from balsad.errors import CompactedError
 from balsad.testing import Member
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +26,7 @@ def member() -> Iterator[Member]:
 
 @pytest.fixture
 def client(member: Member) -> Iterator[sync.Client]:
-    with sync.Client([member.endpoint], timeout=30) as client:
+    with sync.Client([member.endpoint], timeout=TIMEOUT_S) as client:
         client.delete_prefix("")
         yield client
 
@@ -75,7 +76,7 @@ def test_all_pages_of_a_prefix_are_read_at_one_revision(member: Member, client: 
         client.kv.txn([], put[begin : begin + 100])
 
     async def read() -> dict[bytes, bytes]:
-        async with AsyncClient([member.endpoint], timeout=30) as reader:
+        async with AsyncClient([member.endpoint], timeout=TIMEOUT_S) as reader:
             get = reader.kv.get
 
             async def get_and_write(*args, **options):
@@ -158,7 +159,7 @@ def test_the_name_of_a_lock_may_be_a_keyword(client: sync.Client) -> None:
 
 
 def test_closing_a_client_releases_its_locks(member: Member, client: sync.Client) -> None:
-    with sync.Client([member.endpoint], timeout=30) as other:
+    with sync.Client([member.endpoint], timeout=TIMEOUT_S) as other:
         assert other.lock("left", ttl=1000).acquire()
 
     assert client.lock("left").acquire(timeout=60)
@@ -224,7 +225,7 @@ def test_an_exception_aborts_a_transaction(client: sync.Client) -> None:
 
 def test_the_same_with_asyncio(member: Member) -> None:
     async def scenario() -> None:
-        async with AsyncClient([member.endpoint], timeout=30) as client:
+        async with AsyncClient([member.endpoint], timeout=TIMEOUT_S) as client:
             await client.put("async/a", "1")
 
             @client.transaction

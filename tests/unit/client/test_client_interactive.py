@@ -13,6 +13,7 @@ import pytest
 
 from balsad.client.sync import Client
 from balsad.testing import Member
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = [
     pytest.mark.slow,
@@ -106,7 +107,7 @@ with Client([sys.argv[1]], timeout=1) as client:
         assert program.stdin is not None and program.stdout is not None
         assert program.stdout.readline() == "True\n"
         program.send_signal(signal.SIGSTOP)
-        with Client([member.endpoint], timeout=30) as other, other.lock("debugged", ttl=5):
+        with Client([member.endpoint], timeout=TIMEOUT_S) as other, other.lock("debugged", ttl=5):
             pass  # somebody else has it meanwhile
         program.send_signal(signal.SIGCONT)
         print(file=program.stdin, flush=True)

@@ -14,7 +14,7 @@ from balsad.client import Client, sync
 from balsad.client.errors import CallTimeoutError, LeaseExpiredError
 from balsad.client.session import Session
 from balsad.testing import Member
-from tests.kit.waiting import async_wait_until
+from tests.kit.waiting import TIMEOUT_S, async_wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -28,7 +28,7 @@ def member() -> Iterator[Member]:
 @pytest.fixture
 def run(member: Member) -> Callable[[Callable[[Client], Coroutine[Any, Any, None]]], None]:
     async def with_client(main: Callable[[Client], Coroutine[Any, Any, None]]) -> None:
-        async with Client([member.endpoint], timeout=30) as client, asyncio.timeout(60):
+        async with Client([member.endpoint], timeout=TIMEOUT_S) as client, asyncio.timeout(60):
             await main(client)
 
     return lambda main: asyncio.run(with_client(main))
@@ -88,7 +88,7 @@ def test_threads_share_a_session_and_even_a_lock(member: Member) -> None:
                 most.append(len(inside))
                 inside.pop()
 
-    with sync.Client([member.endpoint], timeout=30) as client, client.session(ttl_s=60) as session:
+    with sync.Client([member.endpoint], timeout=TIMEOUT_S) as client, client.session(ttl_s=60) as session:
         shared = client.lock(session, "threads")
         locks = [shared, shared, shared, client.lock(session, "threads")]
         threads = [threading.Thread(target=work, args=(lock,)) for lock in locks]
@@ -183,7 +183,11 @@ def test_candidates_of_one_session_lead_one_after_the_other(run: Callable[..., N
 
 def test_a_waiter_that_gave_up_during_a_server_stall_blocks_no_one() -> None:
     """The server has the request, and carries it out when it wakes up."""
-    with Member() as member, sync.Client([member.endpoint], timeout=30) as client, client.session(ttl_s=60) as session:
+    with (
+        Member() as member,
+        sync.Client([member.endpoint], timeout=TIMEOUT_S) as client,
+        client.session(ttl_s=60) as session,
+    ):
         member.pause()
         with pytest.raises(CallTimeoutError):
             client.lock(session, "frozen").acquire(timeout=0.2)

@@ -11,7 +11,7 @@ import pytest
 from balsad.client import Client, sync
 from balsad.client.errors import CallTimeoutError, RpcError
 from balsad.testing import Member
-from tests.kit.waiting import async_wait_until
+from tests.kit.waiting import TIMEOUT_S, async_wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -27,7 +27,7 @@ def test_calls_fail_over_after_one_unanswered_call(members: tuple[Member, Member
     still, awake = members
 
     async def scenario() -> list[str]:
-        async with Client([still.endpoint, awake.endpoint], timeout=30) as client:
+        async with Client([still.endpoint, awake.endpoint], timeout=TIMEOUT_S) as client:
             await client.kv.put("k", "v")
             await async_wait_until(lambda: all(link.usable for link in client.channel.links))
             still.pause()
@@ -54,7 +54,7 @@ def test_a_watch_and_a_session_leave_an_unresponsive_member(members: tuple[Membe
 
     async def scenario() -> None:
         async with (
-            Client([still.endpoint], keepalive_timeout_s=1.0, timeout=30) as client,
+            Client([still.endpoint], keepalive_timeout_s=1.0, timeout=TIMEOUT_S) as client,
             asyncio.timeout(60),
         ):
             watcher = client.watch.watch("moved")
@@ -65,7 +65,7 @@ def test_a_watch_and_a_session_leave_an_unresponsive_member(members: tuple[Membe
             still.pause()
             # The session's lease is that of the other cluster: the awake member says so, which is an answer.
             await session.wait_expired()
-            async with Client([awake.endpoint], timeout=30) as writer:
+            async with Client([awake.endpoint], timeout=TIMEOUT_S) as writer:
                 while not watcher._responses:
                     await writer.kv.put("moved", "v")
                     await asyncio.sleep(0.05)

@@ -11,6 +11,7 @@ import pytest
 
 from balsad.client import Client
 from balsad.testing import Member
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +26,7 @@ def endpoint() -> Iterator[str]:
 
 @asynccontextmanager
 async def connected(endpoint: str) -> AsyncIterator[Client]:
-    async with Client([endpoint], timeout=30) as client:
+    async with Client([endpoint], timeout=TIMEOUT_S) as client:
         await client.kv.put("k", "v")
         yield client
 
@@ -49,7 +50,7 @@ def test_wait_for_ends_a_call(endpoint: str) -> None:
         async with connected(endpoint) as client:
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(client.kv.get("k"), 0)
-            assert (await asyncio.wait_for(client.kv.get("k"), 30)).count == 1
+            assert (await asyncio.wait_for(client.kv.get("k"), TIMEOUT_S)).count == 1
 
     asyncio.run(scenario())
 

@@ -18,7 +18,7 @@ from balsad.client.sync import Client
 from balsad.errors import AuthFailedError, CompactedError, LeaseNotFoundError
 from balsad.testing import Member
 from tests.kit.programs.interrupted_call import interrupt_call
-from tests.kit.waiting import assert_eventually_equal
+from tests.kit.waiting import TIMEOUT_S, assert_eventually_equal
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +31,7 @@ def member() -> Iterator[Member]:
 
 @pytest.fixture
 def client(member: Member) -> Iterator[Client]:
-    with Client([member.endpoint], timeout=30) as client:
+    with Client([member.endpoint], timeout=TIMEOUT_S) as client:
         yield client
 
 
@@ -79,13 +79,13 @@ def test_a_watch_is_an_iterator(client: Client) -> None:
     assert seen == [b"1", b"2"]
 
     watcher = client.watch.watch("quiet")
-    watcher.wait_created(timeout=30)
+    watcher.wait_created(timeout=TIMEOUT_S)
     with pytest.raises(CallTimeoutError):
         watcher.next(timeout=0.1)
     with pytest.raises(CallTimeoutError):
         watcher.next(timeout=0)
     client.kv.put("quiet", "no more")
-    update = watcher.next(timeout=30)
+    update = watcher.next(timeout=TIMEOUT_S)
     assert update is not None and update.events[0].kv.value == b"no more"
     watcher.cancel()
     assert list(watcher) == []
@@ -119,7 +119,7 @@ def test_a_lock_is_exclusive_and_acquire_respects_its_timeout(client: Client) ->
                 waiting.acquire(timeout=0.2)
             # The waiter's key is deleted, in the background if the server is slow.
             assert_eventually_equal(lambda: client.kv.get("job/", prefix=True, count_only=True).count, 1)
-        waiting.acquire(timeout=30)
+        waiting.acquire(timeout=TIMEOUT_S)
         waiting.release()
 
 
@@ -159,7 +159,7 @@ def test_close_ends_what_other_threads_wait_for(member: Member) -> None:
     thread = threading.Thread(target=work)
     thread.start()
     client.close()
-    thread.join(30)
+    thread.join(TIMEOUT_S)
 
     assert ended == [[]]
     assert len(threads_of_clients()) == before
@@ -217,7 +217,7 @@ def test_an_exception_in_a_block_propagates_even_if_its_lease_is_gone(client: Cl
 
 def test_a_with_statement_closes_the_client_if_the_login_fails() -> None:
     with Member(users={"root": "secret"}) as secured:
-        client = Client([secured.endpoint], user="root", password="wrong", timeout=30)
+        client = Client([secured.endpoint], user="root", password="wrong", timeout=TIMEOUT_S)
 
         with pytest.raises(AuthFailedError), client:
             pass

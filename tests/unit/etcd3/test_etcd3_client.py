@@ -13,6 +13,7 @@ import pytest
 import balsad.etcd3 as etcd3
 from balsad.errors import NoLeaderError
 from balsad.testing import Cluster, Member
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -32,7 +33,7 @@ def client(member: Member) -> Iterator[etcd3.Etcd3Client]:
 
 def connect(member: Member) -> etcd3.Etcd3Client:
     host, _, port = member.endpoint.rpartition(":")
-    return etcd3.client(host=host, port=int(port), timeout=30)
+    return etcd3.client(host=host, port=int(port), timeout=TIMEOUT_S)
 
 
 def test_keys(client: etcd3.Etcd3Client) -> None:
@@ -202,7 +203,7 @@ def test_a_prefix_of_none_deletes_nothing(client: etcd3.Etcd3Client) -> None:
 def test_an_ipv6_address_may_be_in_brackets(member: Member) -> None:
     if not has_ipv6():
         pytest.skip("this machine has no IPv6")
-    with etcd3.client(host="[::ffff:127.0.0.1]", port=member.port, timeout=30) as client:
+    with etcd3.client(host="[::ffff:127.0.0.1]", port=member.port, timeout=TIMEOUT_S) as client:
         assert client.get("nothing") == (None, None)
 
 

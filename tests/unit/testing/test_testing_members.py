@@ -24,6 +24,7 @@ from balsad.server.storage import StorageError
 from balsad.testing import Cluster, Member, open_client
 from tests.e2e.dist import containers
 from tests.kit.real import etcd_351
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -36,7 +37,7 @@ def test_any_client_reaches_a_member_on_its_port() -> None:
             request_serializer=rpc_pb2.RangeRequest.SerializeToString,
             response_deserializer=rpc_pb2.RangeResponse.FromString,
         )
-        response = range_call(rpc_pb2.RangeRequest(key=b"greeting"), timeout=10)
+        response = range_call(rpc_pb2.RangeRequest(key=b"greeting"), timeout=TIMEOUT_S)
 
         assert (response.kvs[0].value, response.kvs[0].mod_revision) == (b"hello", revision)
         etcd.clear()
@@ -152,7 +153,7 @@ def test_tls_and_users_by_one_argument_each() -> None:
         cluster.leader().put("a", "1")
         # Not balsad's own client: others are stricter about certificates.
         url, context = cluster[1].url, ssl.create_default_context(cafile=cluster.ca_file)
-        with urllib.request.urlopen(f"{url}/health", context=context, timeout=10) as response:
+        with urllib.request.urlopen(f"{url}/health", context=context, timeout=TIMEOUT_S) as response:
             assert json.load(response)["health"] == "true"
         tls = client_context(cacert=cluster.ca_file)
         with Client([url], tls=tls, user="app", password="1234") as client:
@@ -190,10 +191,10 @@ def test_a_member_for_containers_listens_on_all_addresses() -> None:
         assert etcd.container_endpoint == f"host.docker.internal:{etcd.port}"
         with pytest.raises(ValueError, match="for_containers"):
             _ = private.container_endpoint
-        with urllib.request.urlopen(f"http://127.0.0.2:{etcd.port}/health", timeout=10) as response:
+        with urllib.request.urlopen(f"http://127.0.0.2:{etcd.port}/health", timeout=TIMEOUT_S) as response:
             assert json.load(response)["health"] == "true"
         with pytest.raises(OSError, match="refused"):
-            urllib.request.urlopen(f"http://127.0.0.2:{private.port}/health", timeout=10)
+            urllib.request.urlopen(f"http://127.0.0.2:{private.port}/health", timeout=TIMEOUT_S)
 
 
 def _add_user(etcd: Member) -> None:

@@ -42,7 +42,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, operated
 from tests.kit.processes.servers import newest
 from tests.kit.samples import FORMAT_SAMPLES
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 RESTART_JOURNAL = FORMAT_SAMPLES / "journals" / "restart.jsonl"
@@ -107,7 +107,7 @@ def kill_at(step, command):
 
 
 def client_of(host):
-    return Client([host.client_url], timeout=30)
+    return Client([host.client_url], timeout=TIMEOUT_S)
 
 
 def locks(cluster):

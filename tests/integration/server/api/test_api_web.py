@@ -19,6 +19,7 @@ from balsad.server.config import ServerConfig
 from balsad.server.observe import Metrics
 from balsad.server.transport import HttpRequest
 from tests.kit.checkers.real_metrics import real_member
+from tests.kit.waiting import TIMEOUT_S
 
 
 class Member:
@@ -427,7 +428,7 @@ REQUESTS = [
 @pytest.mark.real
 @pytest.mark.parametrize(("method", "target"), REQUESTS)
 def test_responses_match_etcd(web: Handler, real: str, method: str, target: str) -> None:
-    connection = http.client.HTTPConnection(real, timeout=10)
+    connection = http.client.HTTPConnection(real, timeout=TIMEOUT_S)
     connection.request(method, target, headers={"Host": real})
     etcd_response = connection.getresponse()
     body = etcd_response.read()
@@ -444,7 +445,7 @@ def test_responses_match_etcd(web: Handler, real: str, method: str, target: str)
 @pytest.mark.real
 def test_content_types_and_shapes_match_etcd(web: Handler, real: str) -> None:
     for target in ("/metrics", "/debug/vars"):
-        connection = http.client.HTTPConnection(real, timeout=10)
+        connection = http.client.HTTPConnection(real, timeout=TIMEOUT_S)
         connection.request("GET", target)
         etcd_response = connection.getresponse()
         body = etcd_response.read()

@@ -14,7 +14,7 @@ import pytest
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import connect
 from tests.kit.processes.servers import Member, balsad, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 Entry = dict[str, Any]
 SECRET = "5ecret-value"
@@ -24,7 +24,7 @@ def entries(path: Path) -> list[Entry]:
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-def until(path: Path, condition: Callable[[Entry], bool], seconds: float = 20.0) -> Entry:
+def until(path: Path, condition: Callable[[Entry], bool], seconds: float = TIMEOUT_S) -> Entry:
     """The first entry that is like that; it is written shortly after the answer."""
     return wait_until(
         lambda: [entry for entry in entries(path) if condition(entry)], path.read_text, timeout_s=seconds
@@ -181,7 +181,7 @@ def _refuse_token(member: Member) -> None:
             response_deserializer=rpc.PutResponse.FromString,
         )
         with pytest.raises(grpc.RpcError):
-            stub(rpc.PutRequest(key=b"/ann/a"), metadata=(("token", f"{SECRET}.1"),), timeout=10)
+            stub(rpc.PutRequest(key=b"/ann/a"), metadata=(("token", f"{SECRET}.1"),), timeout=TIMEOUT_S)
 
 
 def test_reads_are_audited_when_enabled(tmp_path: Path, path: Path) -> None:
@@ -211,7 +211,7 @@ def _metrics(member: Member) -> str:
     import urllib.request
 
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"{member.client_url}/metrics", timeout=10) as response:
+    with opener.open(f"{member.client_url}/metrics", timeout=TIMEOUT_S) as response:
         return str(response.read().decode())
 
 

@@ -20,7 +20,7 @@ from balsad.server.proto import v3election_pb2 as election
 from balsad.server.proto import v3lock_pb2 as lock
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, fetch, program, start, subjects
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -46,7 +46,7 @@ def v3(member: Member) -> Iterator[V3]:
         yield client
 
 
-def call(v3: V3, method: str, /, timeout: float = 10.0, metadata: Any = None, **fields: Any) -> Any:
+def call(v3: V3, method: str, /, timeout: float = TIMEOUT_S, metadata: Any = None, **fields: Any) -> Any:
     request, response = KINDS[method]
     service = "v3lockpb.Lock" if method in ("Lock", "Unlock") else "v3electionpb.Election"
     stub = v3.channel.unary_unary(

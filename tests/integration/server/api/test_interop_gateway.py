@@ -15,7 +15,7 @@ import pytest
 
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.processes.servers import Member, balsad, fetch, newest, program, start, subjects
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -244,7 +244,7 @@ def test_mutated_requests_get_the_same_responses_as_from_etcd(pair: tuple[Member
 @pytest.mark.parametrize("who", subjects())
 def test_a_watch_streams_one_json_line_per_response(who: str, tmp_path: Path) -> None:
     with start(program(who), tmp_path / "data") as member:
-        connection = http.client.HTTPConnection("127.0.0.1", member.client_port.number, timeout=20)
+        connection = http.client.HTTPConnection("127.0.0.1", member.client_port.number, timeout=TIMEOUT_S)
         create = {"create_request": {"key": b64("w"), "range_end": b64("x"), "prev_kv": True}}
         connection.request("POST", "/v3/watch", json.dumps(create))
         response = connection.getresponse()

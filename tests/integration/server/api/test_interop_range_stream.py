@@ -22,12 +22,15 @@ from tests.kit.clients.auth_calls import connect as connect_users
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, newest, start
 from tests.kit.tiers import sized
+from tests.kit.waiting import TIMEOUT_S
 
 RANGE = {"key": b"k", "range_end": b"l"}
 KEYS = 25
 
 
-def chunks(channel: grpc.Channel, token: str = "", timeout: float = 30, **fields: Any) -> Iterator[rpc.RangeResponse]:
+def chunks(
+    channel: grpc.Channel, token: str = "", timeout: float = TIMEOUT_S, **fields: Any
+) -> Iterator[rpc.RangeResponse]:
     stub = channel.unary_stream(
         "/etcdserverpb.KV/RangeStream",
         request_serializer=rpc.RangeRequest.SerializeToString,
@@ -173,7 +176,7 @@ def test_the_python_client_streams(served: tuple[Member, V3]) -> None:
 
     async def scenario() -> None:
         async with Client([member.client_url]) as client:
-            parts = [part async for part in client.kv.get_stream("k", prefix=True, timeout=30)]
+            parts = [part async for part in client.kv.get_stream("k", prefix=True, timeout=TIMEOUT_S)]
             assert len(parts) >= 2
             assert [kv.key for part in parts for kv in part.kvs] == [b"k%02d" % number for number in range(KEYS)]
             assert (parts[-1].count, parts[0].count, parts[0].header.revision) == (KEYS, 0, 0)

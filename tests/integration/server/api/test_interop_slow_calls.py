@@ -12,7 +12,7 @@ from balsad.client import compare, get_request, put_request
 from balsad.client.sync import Client
 from balsad.errors import RequestError
 from tests.kit.processes.servers import Member, Program, balsad, newest, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -20,7 +20,7 @@ OWN = ("ts", "caller", "start time", "time spent", "took", "remote", "response s
 
 
 def ask(member: Member) -> None:
-    with Client(member.client_url, timeout=30) as client:
+    with Client(member.client_url, timeout=TIMEOUT_S) as client:
         client.kv.put("a", "1")
         client.kv.put("a", "22", prev_kv=True)
         client.kv.get("a", limit=3)

@@ -20,7 +20,7 @@ import pytest
 
 from tests.kit.processes.servers import HeldPort, Member, balsad, fetch, program, real, start, subjects
 from tests.kit.real import need_recent
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -213,7 +213,7 @@ class Waiting:
 
     def __init__(self, member: Member, path: str) -> None:
         self.lines: list[str] = []
-        self._connection = http.client.HTTPConnection("127.0.0.1", member.client_port.number, timeout=20)
+        self._connection = http.client.HTTPConnection("127.0.0.1", member.client_port.number, timeout=TIMEOUT_S)
         self._connection.request("GET", path)
         self._socket = self._connection.sock
         self.answer = self._connection.getresponse()  # the headers come at once

@@ -16,10 +16,9 @@ import pytest
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.auth_calls import AuthCalls, connect
 from tests.kit.processes.servers import balsad, newest, start
-from tests.kit.waiting import WaitTimeout, assert_eventually_equal, wait_until
+from tests.kit.waiting import TIMEOUT_S, WaitTimeout, assert_eventually_equal, wait_until
 
 STEPS = 80
-WAIT_S = 60.0
 KEYS = [b"", b"\0", b"a", b"a\0", b"b", b"c"]
 IDS = [0, 0, 0, 1, 2, 5]
 OLD = 4  # revisions before the first watch
@@ -56,7 +55,7 @@ class WatchStream:
         wait_until(
             lambda: sum(response.created for response in list(self._responses)) >= self._creates,
             "a request was not answered",
-            timeout_s=WAIT_S,
+            timeout_s=TIMEOUT_S,
             interval_s=0.002,
         )
 
@@ -124,11 +123,11 @@ def test_seeded_watches_get_the_same_responses_as_from_etcd(line: str, tmp_path:
             # and the next step may cancel the watch.
             for stream, member in ((actual, ours), (expected, theirs)):
                 stream.settle()
-                assert_eventually_equal(lambda: member.metric(UNSYNCED), 0, timeout_s=WAIT_S, interval_s=0.01)
+                assert_eventually_equal(lambda: member.metric(UNSYNCED), 0, timeout_s=TIMEOUT_S, interval_s=0.01)
                 stream.settle()
             # balsad's stream is complete now. On etcd's, a response may overtake earlier events.
             with contextlib.suppress(WaitTimeout):
-                wait_until(lambda: actual.so_far() == expected.so_far(), timeout_s=WAIT_S, interval_s=0.01)
+                wait_until(lambda: actual.so_far() == expected.so_far(), timeout_s=TIMEOUT_S, interval_s=0.01)
             assert actual.so_far() == expected.so_far(), f"after {method} {request}"
         actual.close()
         expected.close()

@@ -16,12 +16,11 @@ from tests.kit.clients import v3 as grpc_client
 from tests.kit.differential.members import program_of
 from tests.kit.processes.servers import HeldPort, balsad, start
 from tests.kit.processes.variants import long_except
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.slow
 
 SERVERS = [(kind, line) for line in ("3.5", "3.7") for kind in ("balsad", "etcd")]
-WAIT_S = 120
 
 
 def b64(data):
@@ -30,7 +29,7 @@ def b64(data):
 
 def open_socket(member, path, **options):
     plain = socket.create_connection(("127.0.0.1", member.client_port.number))
-    return connect(f"ws://{member.address}{path}", sock=plain, max_size=None, open_timeout=WAIT_S, **options)
+    return connect(f"ws://{member.address}{path}", sock=plain, max_size=None, open_timeout=TIMEOUT_S, **options)
 
 
 def ask(websocket, request):
@@ -39,7 +38,7 @@ def ask(websocket, request):
 
 
 def receive(websocket):
-    text = websocket.recv(WAIT_S)
+    text = websocket.recv(TIMEOUT_S)
     assert isinstance(text, str) and not text.endswith("\n")
     return json.loads(text)
 
@@ -63,7 +62,7 @@ def test_streams_and_authentication(kind, line, tmp_path):
             watch.send(['{"create_request"', ': {"key": "Yg=="}} {"create_request":'])
             watch.send(b'{"key": "Yw=="}}')
             assert [receive(watch)["result"]["watch_id"] for _ in range(2)] == ["1", "2"]
-            assert watch.ping().wait(WAIT_S)
+            assert watch.ping().wait(TIMEOUT_S)
             v3.put(b"b", b"x" * 500_000)
             assert receive(watch)["result"]["events"][0]["kv"]["value"] == b64(b"x" * 500_000)
             assert ask(watch, {"cancel_request": {"watch_id": 1}})["result"]["canceled"]
@@ -109,7 +108,7 @@ def test_a_socket_over_tls(tmp_path):
         grpc_client.connect(server.address) as v3,
     ):
         url = f"wss://127.0.0.1:{port.number}/v3/watch"
-        with connect(url, ssl=authority.client_context(), proxy=None, max_size=None, open_timeout=WAIT_S) as watch:
+        with connect(url, ssl=authority.client_context(), proxy=None, max_size=None, open_timeout=TIMEOUT_S) as watch:
             assert ask(watch, watch_of(b"a" * 100_000))["result"]["created"]
             v3.put(b"a" * 100_000, b"x" * 500_000)
             assert receive(watch)["result"]["events"][0]["kv"]["value"] == b64(b"x" * 500_000)
@@ -123,7 +122,7 @@ def test_a_call_with_one_response_closes_the_socket_after_it(member):
         with open_socket(member, f"/v3/kv/{path}") as websocket:
             response = ask(websocket, request)
             with pytest.raises(ConnectionClosed):
-                websocket.recv(WAIT_S)
+                websocket.recv(TIMEOUT_S)
             assert websocket.protocol.close_code == 1000
     assert response["kvs"][0]["value"] == value
 
@@ -153,7 +152,7 @@ def test_invalid_json_gets_an_error_and_ends_the_call(member):
         watch.send("nonsense")
         assert receive(watch)["code"] == 2
         with pytest.raises(ConnectionClosed):
-            watch.recv(WAIT_S)
+            watch.recv(TIMEOUT_S)
 
 
 @pytest.mark.parametrize(
@@ -171,7 +170,7 @@ def test_a_bad_frame_closes_only_its_connection(member, frame, code):
         assert ask(watch, watch_of(b"a"))["result"]["created"]
         watch.socket.sendall(frame)
         with pytest.raises(ConnectionClosed) as closed:
-            watch.recv(WAIT_S)
+            watch.recv(TIMEOUT_S)
         assert closed.value.rcvd.code == code
         assert ask(other, watch_of(b"a"))["result"]["created"]
 
@@ -181,7 +180,7 @@ def test_fragments_count_towards_the_size_limit(member):
         with contextlib.suppress(ConnectionClosed):
             watch.send(" " * (1 << 20) for _ in range(17))
         with pytest.raises(ConnectionClosed) as closed:
-            watch.recv(WAIT_S)
+            watch.recv(TIMEOUT_S)
         assert closed.value.rcvd.code == 1009
 
 

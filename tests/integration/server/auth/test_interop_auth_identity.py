@@ -18,6 +18,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.certs.authority import Authority
 from tests.kit.clients.auth_calls import AuthCalls, connect
 from tests.kit.processes.servers import HeldPort, balsad, newest, program, real, start, subjects
+from tests.kit.waiting import TIMEOUT_S
 
 pytest.importorskip("jwt")
 pytest.importorskip("cryptography")
@@ -209,7 +210,7 @@ def web(authority: Authority, folder: Path, name: str, url: str) -> tuple[int, s
     # Without this header etcd uses the common name of its own certificate as the user name.
     request = urllib.request.Request(url, b'{"key":"YQ=="}', {"Accept": "*/*"})
     try:
-        with urllib.request.urlopen(request, timeout=30, context=context) as response:
+        with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=context) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as refusal:
         with refusal:

@@ -16,6 +16,7 @@ from balsad.__main__ import main
 from balsad.server.config.build_info import is_compiled
 from tests.kit.judges import judge
 from tests.kit.real import etcd_351, real_etcd
+from tests.kit.waiting import TIMEOUT_S
 
 LOCAL = [
     "--listen-client-urls=http://127.0.0.1:0",
@@ -75,7 +76,7 @@ def same(
         env=environ,
         capture_output=True,
         text=True,
-        timeout=20,
+        timeout=TIMEOUT_S,
         check=False,
     )
     monkeypatch.chdir(folder)

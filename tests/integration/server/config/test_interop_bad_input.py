@@ -24,6 +24,7 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.fork_server import run
 from tests.kit.processes.servers import HeldPort, Member, Program, balsad, clean_environment, program, real, start
 from tests.kit.real import need_recent
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = [pytest.mark.real]
 
@@ -41,7 +42,7 @@ class Asker:
         """Code and text, or OK and the answer's bytes without what differs between two clusters."""
         call = self.v3.channel.unary_unary(path)
         try:
-            return "OK", str(call(message, timeout=10))
+            return "OK", str(call(message, timeout=TIMEOUT_S))
         except grpc.RpcError as error:
             return error.code().name, error.details() or ""
 
@@ -317,7 +318,7 @@ def test_unusual_watches(pair: tuple[Asker, Asker], number: int) -> None:
 @pytest.mark.parametrize("path", ["Watch/Watch", "Lease/LeaseKeepAlive", "Maintenance/Snapshot"])
 def test_a_malformed_message_ends_a_stream(pair: tuple[Asker, Asker], path: str) -> None:
     def question(asker: Asker) -> str:
-        call = asker.v3.channel.stream_stream(f"/etcdserverpb.{path}")(iter([b"\x0a\x05ab"]), timeout=10)
+        call = asker.v3.channel.stream_stream(f"/etcdserverpb.{path}")(iter([b"\x0a\x05ab"]), timeout=TIMEOUT_S)
         with pytest.raises(grpc.RpcError) as refused:
             list(call)
         return str(refused.value.code().name)
@@ -337,7 +338,7 @@ def test_unusual_lease_renewals(pair: tuple[Asker, Asker]) -> None:
             response_deserializer=rpc.LeaseKeepAliveResponse.FromString,
         )
         requests = [rpc.LeaseKeepAliveRequest(ID=lease) for lease in (404, 70, 0, -1, 70)]
-        return [(response.ID, response.TTL) for response in stub(iter(requests), timeout=10)]
+        return [(response.ID, response.TTL) for response in stub(iter(requests), timeout=TIMEOUT_S)]
 
     assert same(pair, question) == [(404, 0), (70, 1000), (0, 0), (-1, 0), (70, 1000)]
 

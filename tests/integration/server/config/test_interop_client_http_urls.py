@@ -19,7 +19,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clients.v3 import V3
 from tests.kit.processes.servers import HeldPort, Member, balsad, fetch, finish, start
 from tests.kit.real import real_etcdctl
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 RANGE = json.dumps({"key": base64.b64encode(b"k").decode()}).encode()
 
@@ -42,7 +42,7 @@ def test_http_and_grpc_are_served_on_separate_urls(tmp_path: Path) -> None:
         assert fetch(f"{url}/v2/keys/a", "PUT", b"value=1")[0] == 201
 
         # The HTTP-only port closes HTTP/2 connections, as cmux does.
-        with socket.create_connection(("127.0.0.1", port.number), timeout=10) as client:
+        with socket.create_connection(("127.0.0.1", port.number), timeout=TIMEOUT_S) as client:
             client.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0")
             assert _is_closed(client)
         v3 = V3(f"127.0.0.1:{port.number}")
@@ -83,7 +83,7 @@ def test_a_url_cannot_be_both_a_client_url_and_an_http_url(scheme: str, tmp_path
     url = f"{scheme}://127.0.0.1:{port.number}"
     flags = (f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-client-http-urls={url}")
     with start(balsad(), tmp_path / "data", *flags, healthy=False) as member:
-        assert member.process.wait(30) == 1
+        assert member.process.wait(TIMEOUT_S) == 1
         expected = (
             f"cannot bind both --client-listen-urls and --client-listen-http-urls on the same url {url}"
             if scheme == "http"
@@ -106,7 +106,7 @@ def _wait_for_log(member: Member, text: str) -> None:
 def _fetch_health(port: int, context: ssl.SSLContext) -> bytes:
     """The raw response to GET /health over HTTP/1.1 and TLS; empty if the server closes the connection."""
     with (
-        socket.create_connection(("127.0.0.1", port), timeout=10) as plain,
+        socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S) as plain,
         context.wrap_socket(plain, server_hostname="127.0.0.1") as client,
     ):
         client.sendall(b"GET /health HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n")

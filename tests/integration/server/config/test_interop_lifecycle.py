@@ -26,7 +26,7 @@ from tests.kit.processes.servers import (
     start,
 )
 from tests.kit.programs.faulty_member import faulty
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.real]
 
@@ -300,7 +300,7 @@ def test_ports_are_bound_from_the_start(tmp_path: Path) -> None:
         try:
             stub = client.channel.unary_unary("/etcdserverpb.KV/Range")
             request = rpc.RangeRequest(key=b"k", range_end=b"l", count_only=True)
-            response = stub(request.SerializeToString(), wait_for_ready=True, timeout=20)
+            response = stub(request.SerializeToString(), wait_for_ready=True, timeout=TIMEOUT_S)
             assert rpc.RangeResponse.FromString(response).count == 300
         finally:
             client.close()

@@ -14,7 +14,7 @@ import pytest
 from balsad.server.proto import health_pb2
 from tests.kit.clients.v3 import connect
 from tests.kit.processes.servers import Member, Program, balsad, fetch, newest, program, start, subjects
-from tests.kit.waiting import wait_for_success, wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_for_success, wait_until
 
 START_S = 120.0
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -91,7 +91,7 @@ def _has_saved_snapshot_with(member: Member, content: bytes) -> bool:
 
 def _fetch_when_ready(url: str, context: ssl.SSLContext) -> bytes:
     def read() -> bytes:
-        with urllib.request.urlopen(url, timeout=5, context=context) as response:
+        with urllib.request.urlopen(url, timeout=TIMEOUT_S, context=context) as response:
             return bytes(response.read())
 
     return wait_for_success(read, OSError, url)

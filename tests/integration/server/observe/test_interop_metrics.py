@@ -19,7 +19,7 @@ from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Member, Program, balsad, fetch, finish, program, real, start, subjects
 from tests.kit.real import etcd_351, real_etcdctl
-from tests.kit.waiting import assert_eventually_equal, wait_until
+from tests.kit.waiting import TIMEOUT_S, assert_eventually_equal, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -194,7 +194,7 @@ def test_stream_receive_failures_are_counted(who: str, tmp_path: Path) -> None:
             for path in ("/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive"):
                 for noise in (b"\xff\xff\xff", bytes(3_000_000)):
                     with pytest.raises(grpc.RpcError):
-                        list(v3.channel.stream_stream(path)(iter([noise]), timeout=10))
+                        list(v3.channel.stream_stream(path)(iter([noise]), timeout=TIMEOUT_S))
         wanted = {f"{name}{{API={api},Type=receive}}": 2.0 for api in ("watch", "lease-keepalive")}
         wait_until(lambda: {key: value for key, value in scrape(member).items() if key.startswith(name)} == wanted)
 

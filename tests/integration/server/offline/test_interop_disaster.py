@@ -13,6 +13,7 @@ from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import Cluster, Seat, cluster
 from tests.kit.processes.servers import Program, balsad, etcdutl, our_etcdutl, real, start
 from tests.kit.processes.variants import soak
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.real
 
@@ -100,7 +101,7 @@ def test_a_revision_bump_forces_clients_to_resync(tmp_path: Path) -> None:
                     request_serializer=rpc.WatchRequest.SerializeToString,
                     response_deserializer=rpc.WatchResponse.FromString,
                 )
-                responses = stub(iter([watch]), timeout=10)
+                responses = stub(iter([watch]), timeout=TIMEOUT_S)
                 cancelled = next(response for response in responses if response.canceled)
                 assert cancelled.compact_revision > 1_000_000
         members.ctl("put", "more", "1", at="m2")

@@ -16,7 +16,7 @@ import pytest
 
 from tests.kit.processes.servers import HeldPort, balsad, clean_environment, fetch, program, programs, start
 from tests.kit.real import real_etcd, real_etcdctl
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -47,7 +47,7 @@ def said(name: str, line: str) -> tuple[int, str, str]:
         [*command(name), *line.split()],
         capture_output=True,
         text=True,
-        timeout=30,
+        timeout=TIMEOUT_S,
         env=clean_environment(),
         check=False,
     )
@@ -104,7 +104,12 @@ def test_clients_reach_members_through_a_gateway(name: str, tmp_path: Path) -> N
             big = "x" * 1_000_000
             for step in range(4):
                 done = subprocess.run(
-                    [real_etcdctl(), "put", "k"], input=f"{step}{big}", text=True, env=env, timeout=30, check=True
+                    [real_etcdctl(), "put", "k"],
+                    input=f"{step}{big}",
+                    text=True,
+                    env=env,
+                    timeout=TIMEOUT_S,
+                    check=True,
                 )
                 assert done.returncode == 0
             counts = [fetch(f"{url}/metrics")[1].count(b"\netcd_mvcc_put_total 2\n") for url in urls[1:]]

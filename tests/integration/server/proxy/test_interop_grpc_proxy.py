@@ -22,7 +22,7 @@ from tests.kit.processes.proxies import at_once, start_proxy
 from tests.kit.processes.servers import HeldPort, balsad, fetch, finish, program, programs, real, start
 from tests.kit.processes.tool_pair import without_additions
 from tests.kit.real import real_etcdctl
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 METHODS = (
     *PASSED,
@@ -287,10 +287,10 @@ def test_malicious_clients_do_not_affect_others(tmp_path: Path) -> None:
         v3 = V3(proxy.address)
         v3.put(b"a", b"1")
         for garbage in (b"\0" * 100, b"GET / HTTP/1.1\r\n" + b"a" * 100_000, b"\x16\x03\x01" + b"\xff" * 50):
-            with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=10) as client:
+            with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=TIMEOUT_S) as client:
                 client.sendall(garbage)
         preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
-        with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=10) as client:
+        with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=TIMEOUT_S) as client:
             # Frames of every type, with an invalid size, on a stream that was never opened.
             client.sendall(
                 preface + b"".join(struct.pack(">IBI", 9 << 8 | kind, 0, 7) + b"\xff" * 9 for kind in range(12))
@@ -303,7 +303,7 @@ def test_malicious_clients_do_not_affect_others(tmp_path: Path) -> None:
             call.future(rpc.RangeRequest(key=b"a").SerializeToString()).cancel()
         nonsense = v3.channel.unary_unary("/etcdserverpb.KV/Txn")
         with pytest.raises(grpc.RpcError):
-            nonsense(b"\xff\xff\xff", timeout=10)
+            nonsense(b"\xff\xff\xff", timeout=TIMEOUT_S)
         random.seed(3)
         for path in METHODS:
             for _ in range(5):
@@ -365,8 +365,10 @@ def test_tls_towards_clients_and_members(tmp_path: Path) -> None:
                 urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
             )
             for path in ("/health", "/proxy/health"):
-                assert b'"health":"true"' in opener.open(f"https://{proxy.address}{path}", timeout=10).read()
-            assert b"etcd_server_has_leader 1" in opener.open(f"https://{proxy.address}/metrics", timeout=10).read()
+                assert b'"health":"true"' in opener.open(f"https://{proxy.address}{path}", timeout=TIMEOUT_S).read()
+            assert (
+                b"etcd_server_has_leader 1" in opener.open(f"https://{proxy.address}/metrics", timeout=TIMEOUT_S).read()
+            )
             # A client that speaks plainly, or trusts somebody else, comes to nothing.
             code, _ = finish(real_etcdctl(), f"--endpoints=http://{proxy.address}", "--command-timeout=1s", "get", "a")
             assert code == 1

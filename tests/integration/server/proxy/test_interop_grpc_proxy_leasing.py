@@ -20,9 +20,8 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.proxies import Proxy, start_proxy
 from tests.kit.processes.servers import Member, Program, balsad, newest, start
-from tests.kit.waiting import WaitTimeout, wait_until
+from tests.kit.waiting import TIMEOUT_S, WaitTimeout, wait_until
 
-WAIT_S = 120.0
 LEASING = "--experimental-leasing-prefix=lease/"
 Write = Callable[[V3, bytes], object]
 
@@ -45,7 +44,7 @@ WRITES: dict[str, tuple[Write, bytes | None]] = {
 
 
 def _wait_until(holds: Callable[[], bool], logs: Callable[[], str]) -> None:
-    wait_until(holds, logs, timeout_s=WAIT_S, interval_s=0.02)
+    wait_until(holds, logs, timeout_s=TIMEOUT_S, interval_s=0.02)
 
 
 def _value(v3: V3, key: bytes) -> bytes | None:
@@ -136,11 +135,11 @@ def test_leases_that_are_lost(tmp_path: Path) -> None:
         _wait_until(lambda: direct.range(b"lease/killed").kvs[0].value == b"REVOKE", proxies["balsad"].logs)
         assert _value(ours, b"killed") == b"1"
         direct.lease_revoke(_owner_lease(direct, b"killed"))
-        writing.join(WAIT_S)
+        writing.join(TIMEOUT_S)
         assert _value(ours, b"killed") == b"2"
         # Who is told to end gives its keys back.
         os.kill(proxies["balsad"].process.pid, signal.SIGTERM)
-        assert proxies["balsad"].process.wait(WAIT_S) == -signal.SIGTERM
+        assert proxies["balsad"].process.wait(TIMEOUT_S) == -signal.SIGTERM
         _wait_until(lambda: not direct.range(b"lease/", range_end=b"lease0").kvs, member.logs)
 
 

@@ -22,9 +22,8 @@ from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.proxies import Proxy, at_once, start_proxy
 from tests.kit.processes.servers import balsad, clean_environment, program, real, start
 from tests.kit.real import real_etcdctl
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
-WAIT_S = 120.0
 WATCHERS = "etcd_debugging_mvcc_watcher_total"
 Told = tuple[int, int, bytes, bytes]
 """Revision, kind, key, value."""
@@ -84,7 +83,7 @@ class Watching:
 
 
 def _wait_until(holds: Callable[[], bool], proxy: Proxy | None = None) -> None:
-    wait_until(holds, lambda: "" if proxy is None else proxy.logs(), timeout_s=WAIT_S, interval_s=0.02)
+    wait_until(holds, lambda: "" if proxy is None else proxy.logs(), timeout_s=TIMEOUT_S, interval_s=0.02)
 
 
 @pytest.mark.real
@@ -213,7 +212,7 @@ def test_watch_output_is_the_same_through_both_proxies(tmp_path: Path) -> None:
                 _wait_until(lambda: member.metric(WATCHERS) >= len(VALID), proxy)
                 watch(REVERSED)
                 watch(COMPACTED)
-                watching[COMPACTED].wait(WAIT_S)
+                watching[COMPACTED].wait(TIMEOUT_S)
                 proxy.etcdctl("put", "a", "x")
                 proxy.etcdctl("put", "ab", "y")
                 proxy.etcdctl("del", "a")

@@ -24,7 +24,7 @@ from tests.kit.processes.servers import (
     real,
     start,
 )
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 START_S = 120.0
 SHOWN = ("Content-Type", "X-Etcd-Index", "Allow", "Content-Length")
@@ -125,7 +125,7 @@ def test_readonly_proxy_and_reuse_of_an_etcd_proxy_data_dir(tmp_path: Path) -> N
             assert fetch(f"{proxy.url}/v2/keys/a", "PUT", b"value=2", FORM)[:2] == (501, b"")
             assert json.loads(fetch(f"{proxy.url}/v2/keys/a")[1])["node"]["value"] == "1"
             # It speaks HTTP/1 only; who leaves in the middle of a watch is forgotten.
-            with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=10) as client:
+            with socket.create_connection(("127.0.0.1", proxy.port.number), timeout=TIMEOUT_S) as client:
                 client.sendall(b"GET /v2/keys/a?wait=true&stream=true HTTP/1.1\r\nHost: a\r\n\r\n")
                 assert client.recv(12) == b"HTTP/1.1 200"
             wait_until(lambda: "client closed request prematurely" in proxy.log_path.read_text(), timeout_s=START_S)

@@ -22,7 +22,7 @@ from bench.workloads import PUT, TXN, put_request, puts_request
 from tests.kit.clients.v3 import connect as connect_v3
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Member, balsad, real, start
-from tests.kit.waiting import async_wait_until
+from tests.kit.waiting import TIMEOUT_S, async_wait_until
 
 CONNECTIONS = 16
 VALUE_BYTES = 1_400_000
@@ -66,7 +66,7 @@ def resident_mib(member: Member) -> int:
 def put_by_gateway(member: Member) -> tuple[int, Any]:
     request = urllib.request.Request(f"{member.client_url}/v3/kv/put", b'{"key": "aw==", "value": "dg=="}')
     try:
-        with urllib.request.urlopen(request, timeout=20) as response:
+        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as response:
             return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         with error:

@@ -14,7 +14,7 @@ from balsad.base.tls.files import load_pair
 from tests.kit.certs.certificate_kinds import KINDS
 from tests.kit.judges import judge
 from tests.kit.processes.servers import HeldPort, Program, balsad, clean_environment, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -26,7 +26,7 @@ def is_served(port: int, chain: str, key: str) -> bool:
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     load_pair(context, chain, key)
     try:
-        with socket.create_connection((ADDRESS, port), 10) as plain, context.wrap_socket(plain) as sock:
+        with socket.create_connection((ADDRESS, port), TIMEOUT_S) as plain, context.wrap_socket(plain) as sock:
             sock.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
             return sock.recv(12) == b"HTTP/1.1 200"
     except OSError:

@@ -13,6 +13,7 @@ from tests.integration.server.config.test_interop_bad_input import last_words, t
 from tests.kit.clients.v3 import connect
 from tests.kit.processes.running_server import wait_for
 from tests.kit.processes.servers import HeldPort, Program, balsad, fetch, program, real, start
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = [pytest.mark.real]
 
@@ -54,7 +55,7 @@ def test_excess_clients_do_not_exhaust_file_descriptors(tmp_path: Path, name: st
         # Other members use the peer port.
         assert fetch(member.peer_url + "/members")[0] == 200
         with connect(member.address) as late:
-            future = late.channel.unary_unary("/etcdserverpb.KV/Range").future(b"\x0a\x05first", timeout=20)
+            future = late.channel.unary_unary("/etcdserverpb.KV/Range").future(b"\x0a\x05first", timeout=TIMEOUT_S)
             assert not future.done()
             for sock in held:
                 sock.close()

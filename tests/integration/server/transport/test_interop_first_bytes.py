@@ -20,7 +20,7 @@ import pytest
 from tests.kit.certs.authority import Authority
 from tests.kit.fakes.wire import PREFACE, SETTINGS, frame
 from tests.kit.processes.servers import HeldPort, Member, Program, balsad, real, start
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -126,7 +126,7 @@ def serving(who: Program, folder: Path) -> Iterator[tuple[int, int, Member]]:
 
 def serves(port: int, *, secure: bool) -> bool:
     try:
-        sock = socket.create_connection(("127.0.0.1", port), timeout=10)
+        sock = socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S)
         with client_context().wrap_socket(sock) if secure else sock as wrapped:
             wrapped.sendall(GET)
             return b"etcdserver" in wrapped.recv(4096)
@@ -189,7 +189,7 @@ def test_unfinished_handshakes_do_not_block_other_clients(tmp_path: Path) -> Non
         fd_dir = Path(f"/proc/{member.process.pid}/fd")
         before = len(os.listdir(fd_dir))
         for number in range(CROWD):
-            sock = stack.enter_context(socket.create_connection(("127.0.0.1", secure), timeout=10))
+            sock = stack.enter_context(socket.create_connection(("127.0.0.1", secure), timeout=TIMEOUT_S))
             sock.sendall(half)
             if number % 300 == 0:
                 assert serves(plain, secure=False)

@@ -13,13 +13,13 @@ import pytest
 
 from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import HeldPort, Member, program, start, subjects
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
 
 def plain(port: int, data: bytes) -> None:
-    with socket.create_connection(("127.0.0.1", port), timeout=10) as sock:
+    with socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S) as sock:
         sock.sendall(data)
         if data:
             with contextlib.suppress(OSError):
@@ -40,7 +40,7 @@ def secure(port: int, *, trusts: str = "", shows: tuple[str, str] | None = None,
         context.minimum_version = context.maximum_version = ssl.TLSVersion[version]
     with (
         contextlib.suppress(OSError),
-        socket.create_connection(("127.0.0.1", port), timeout=10) as sock,
+        socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S) as sock,
         context.wrap_socket(sock) as wrapped,
     ):
         wrapped.sendall(b"GET /version HTTP/1.0\r\n\r\n")

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from tests.kit.certs.authority import Authority
 from tests.kit.processes.servers import HeldPort, program, start, subjects
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.real
 
@@ -43,7 +43,7 @@ def is_served(url: str, cert: str, key: str) -> bool:
     context.verify_mode = ssl.CERT_NONE
     context.load_cert_chain(cert, key)
     try:
-        with urllib.request.urlopen(f"{url}/version", timeout=10, context=context) as response:
+        with urllib.request.urlopen(f"{url}/version", timeout=TIMEOUT_S, context=context) as response:
             return bool(response.status == 200)
     except OSError:
         return False

@@ -40,6 +40,7 @@ from balsad.ctl.console import Console
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.model.hosts import InProcessDrill
 from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
+from tests.kit.waiting import TIMEOUT_S
 
 GUARD_TIMINGS = history.Timings(look_s=2.5, second_look_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
@@ -198,7 +199,7 @@ class Machine:
         if (guard := self._guard) is not None:
             if not is_killed:
                 guard.terminate()
-                guard.join(30)
+                guard.join(TIMEOUT_S)
             guard.kill()
             guard.join()
             guard.close()

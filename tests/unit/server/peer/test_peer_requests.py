@@ -28,6 +28,7 @@ from balsad.server.membership import Member
 from balsad.server.peer import PeerClient, PeerRequestError, Versions, member_handlers
 from balsad.server.transport import http1_client
 from tests.kit.clusters.peers import bound, end, url_of
+from tests.kit.waiting import TIMEOUT_S
 from tests.unit.server.peer.conftest import Run
 
 
@@ -245,7 +246,7 @@ def test_an_endless_response_is_cut_off(run_once: Run) -> None:
         async with port_that_says(ok(bytes(100_000))) as url:
             client = http1_client.HttpClient(http1_client.Dialer(None, 1.0))
             with pytest.raises(http1_client.RequestFailedError, match="exceeds 1000 bytes"):
-                await client.request("GET", parse_url(url), "/x", timeout_s=5, body_bytes_max=1000)
+                await client.request("GET", parse_url(url), "/x", timeout_s=TIMEOUT_S, body_bytes_max=1000)
             client.close()
 
     run_once(work())
@@ -257,14 +258,14 @@ def test_live_connections_are_reused(run: Run, tmp_path: Path) -> None:
             client = http1_client.HttpClient(http1_client.Dialer(None, 1.0))
             url = parse_url(ours.url)
             for _ in range(3):
-                assert (await client.request("GET", url, "/version", timeout_s=5)).status == 200
+                assert (await client.request("GET", url, "/version", timeout_s=TIMEOUT_S)).status == 200
             assert len(ours.listener.server.connections) == 1
-            together = [client.request("GET", url, "/version", timeout_s=5) for _ in range(5)]
+            together = [client.request("GET", url, "/version", timeout_s=TIMEOUT_S) for _ in range(5)]
             await asyncio.gather(*together)
             assert len(ours.listener.server.connections) == 5
             for connection in list(ours.listener.server.connections):
                 connection.close()
-            assert (await client.request("GET", url, "/version", timeout_s=5)).status == 200
+            assert (await client.request("GET", url, "/version", timeout_s=TIMEOUT_S)).status == 200
             client.close()
 
     run(work())

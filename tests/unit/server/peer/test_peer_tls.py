@@ -23,6 +23,7 @@ from balsad.server.transport.tls.peer import CertificateRefusedError, check_addr
 from tests.kit.certs.authority import Authority
 from tests.kit.certs.certificate_kinds import KINDS
 from tests.kit.clusters.peers import Db, End, end, has_streams, join, until
+from tests.kit.waiting import TIMEOUT_S
 from tests.unit.server.peer.conftest import Run
 
 
@@ -137,10 +138,10 @@ def test_a_server_whose_certificate_is_refused_gets_an_alert(
     async def work() -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             heard = asyncio.ensure_future(asyncio.to_thread(serve, listener))
-            client = HttpClient(Dialer(tls_of(authority, "one", **allowed), timeout_s=20))
+            client = HttpClient(Dialer(tls_of(authority, "one", **allowed), timeout_s=TIMEOUT_S))
             (url,) = parse_urls([f"https://127.0.0.1:{listener.getsockname()[1]}"])
             with pytest.raises(DialError) as refusal:
-                await client.request("GET", url, "/members", timeout_s=20)
+                await client.request("GET", url, "/members", timeout_s=TIMEOUT_S)
             assert await heard == alert
             assert str(refusal.value) == error
 

@@ -23,6 +23,7 @@ from balsad.server.raft.codec import encode_message
 from balsad.server.storage import StorageError
 from balsad.server.transport.http1_reader import AnswerReader
 from tests.kit.clusters.peers import Db, bound, end, has_streams, join, until, url_of
+from tests.kit.waiting import TIMEOUT_S
 from tests.unit.server.peer.conftest import Run
 
 
@@ -91,7 +92,7 @@ def test_send_hands_the_bytes_to_the_kernel_before_it_returns(run: Run, tmp_path
             one.transport.send([beat(2)])
 
             # No turn of the event loop has passed: look at the socket itself.
-            assert select.select([spy.fileno()], [], [], 5)[0]
+            assert select.select([spy.fileno()], [], [], TIMEOUT_S)[0]
             body = answer.feed(os.read(spy.fileno(), 1 << 16))
             assert as_bytes(MessageDecoder().feed(body)) == as_bytes([beat(2)])
             writer.close()

@@ -25,6 +25,7 @@ from balsad.server.storage.wal.sync_choice import (
     SyncChoice,
 )
 from balsad.server.storage.wal.waiter import HelperProcess
+from tests.kit.waiting import TIMEOUT_S
 
 DISK: Disk = RealDisk()
 QUICK = INLINE_SECONDS_MAX / 4
@@ -177,7 +178,7 @@ class Loop:
             self.watched.remove(fileno)
 
     def turn(self) -> None:
-        readable, _writable, _other = select.select(self.watched, [], [], 30)
+        readable, _writable, _other = select.select(self.watched, [], [], TIMEOUT_S)
         assert readable == [self._wal.fileno()]
         self._wal.on_readable()
 

@@ -30,7 +30,7 @@ from balsad.server.storage.wal import (
     valid_snapshot_entries,
 )
 from balsad.server.storage.wal.waiter import HelperProcess, measure_sync
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 DISK: Disk = RealDisk()
 WHOSE = b"\x08\x01\x10\x02"
@@ -44,7 +44,7 @@ def path(tmp_path: Path) -> str:
 
 def turn_of_the_loop(wal: Wal) -> None:
     """Wait until the helper has something to say, and let the log hear it."""
-    readable, _writable, _other = select.select([wal.fileno()], [], [], 30)
+    readable, _writable, _other = select.select([wal.fileno()], [], [], TIMEOUT_S)
     assert readable
     wal.on_readable()
 

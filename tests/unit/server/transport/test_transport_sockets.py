@@ -32,6 +32,7 @@ from tests.kit.fakes.wire import (
     window_update,
 )
 from tests.kit.processes.running_server import Running, read_all, wait_for
+from tests.kit.waiting import TIMEOUT_S
 
 BLOCK = stateless_block(request_fields("/toy.Toy/Echo"))
 
@@ -42,7 +43,7 @@ def channel(target: str) -> grpc.Channel:
 
 def echo(port: int, body: bytes) -> bytes:
     with channel(f"127.0.0.1:{port}") as grpc_channel:
-        response: bytes = grpc_channel.unary_unary("/toy.Toy/Echo")(body, timeout=10)
+        response: bytes = grpc_channel.unary_unary("/toy.Toy/Echo")(body, timeout=TIMEOUT_S)
     return response
 
 
@@ -54,7 +55,7 @@ def use_uvloop(request: pytest.FixtureRequest) -> bool:
 def test_both_protocols_on_one_port(use_uvloop: bool) -> None:
     with Running(use_uvloop=use_uvloop) as running:
         assert echo(running.port, b"grpc") == b"grpc"
-        connection = http.client.HTTPConnection("127.0.0.1", running.port, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", running.port, timeout=TIMEOUT_S)
         for path in ("/health", "/version"):
             connection.request("GET", path)
             assert connection.getresponse().read() == path.encode()
@@ -85,7 +86,7 @@ def test_a_unix_socket(tmp_path: Path, use_uvloop: bool) -> None:
     with Running(use_uvloop=use_uvloop) as running:
         listener = running.run(running.server.listen_bound(bind(path, is_unix=True)))
         with channel(f"unix:{path}") as grpc_channel:
-            assert grpc_channel.unary_unary("/toy.Toy/Echo")(b"x", timeout=10) == b"x"
+            assert grpc_channel.unary_unary("/toy.Toy/Echo")(b"x", timeout=TIMEOUT_S) == b"x"
         with socket.socket(socket.AF_UNIX) as sock:
             sock.connect(path)
             sock.sendall(b"GET /u HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")

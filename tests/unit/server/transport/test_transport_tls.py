@@ -39,6 +39,7 @@ from tests.kit.fakes.wire import (
     window_update,
 )
 from tests.kit.processes.running_server import Running, read_all, wait_for
+from tests.kit.waiting import TIMEOUT_S
 
 THEN = datetime.datetime(2021, 2, 28)
 GET = b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"
@@ -96,7 +97,7 @@ def call(running: Running, authority: Authority, pair: tuple[str, str], name: st
     credentials = grpc.ssl_channel_credentials(Path(authority.file).read_bytes(), key, cert)
     options = [("grpc.use_local_subchannel_pool", 1)]
     with grpc.secure_channel(f"localhost:{running.port}", credentials, options) as channel:
-        response: bytes = channel.unary_unary(f"/toy.Toy/{name}")(body, timeout=10)
+        response: bytes = channel.unary_unary(f"/toy.Toy/{name}")(body, timeout=TIMEOUT_S)
     return response
 
 
