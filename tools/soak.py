@@ -173,8 +173,8 @@ PARTS: Final = (
     Part("clients", "an hour of locks, watches and writes while members fail; web servers and pools", 65, (
         "tests/robustness/nemesis/test_nemesis_clients.py",
         "tests/integration/client/test_interop_services.py",
-        "tests/unit/client/test_client_interactive.py",
-        "tests/unit/testing/test_testing_members.py",
+        "tests/integration/client/test_client_interactive.py",
+        "tests/integration/testing/test_testing_members.py",
     ), workers=1),
     Part("releases", "mixed clusters with each etcd release: failover, replacement, upgrade and downgrade", 15, (
         "tests/integration/server/peer/test_interop_releases.py",

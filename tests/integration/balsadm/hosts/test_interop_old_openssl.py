@@ -8,10 +8,10 @@ from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.handshake import connect
 from balsad.balsadm.operations.certs.issuing import Issuer
 from balsad.balsadm.operations.certs.keys import KeyFile
+from tests.integration.balsadm.hosts.test_hosts_scripts import OLD_TOOLS, require
 from tests.kit.certs.pki import Pki, key_pem
 from tests.kit.processes.servers import HeldPort, newest
 from tests.kit.waiting import wait_until
-from tests.unit.balsadm.hosts.test_hosts_scripts import OLD_TOOLS, require
 
 
 @pytest.mark.long

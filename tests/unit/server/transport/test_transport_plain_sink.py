@@ -11,8 +11,8 @@ from unittest.mock import Mock
 import pytest
 
 from balsad.server.transport.plain_sink import PlainSink, close_sink, sink_of
+from tests.integration.server.transport.test_transport_sockets import echo
 from tests.kit.processes.running_server import Running
-from tests.unit.server.transport.test_transport_sockets import echo
 
 
 class FakeTransport:

@@ -22,9 +22,9 @@ from balsad.server.raft import ConfState, Entry, Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
 from balsad.server.storage import StorageError
 from balsad.server.transport.http1_reader import AnswerReader
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import Db, bound, end, has_streams, join, until, url_of
 from tests.kit.waiting import TIMEOUT_S
-from tests.unit.server.peer.conftest import Run
 
 
 def append(to: int, index: int, size: int = 10, from_: int = 1) -> Message:

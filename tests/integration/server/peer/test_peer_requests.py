@@ -27,9 +27,9 @@ from balsad.server.config import parse_url
 from balsad.server.membership import Member
 from balsad.server.peer import PeerClient, PeerRequestError, Versions, member_handlers
 from balsad.server.transport import http1_client
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import bound, end, url_of
 from tests.kit.waiting import TIMEOUT_S
-from tests.unit.server.peer.conftest import Run
 
 
 @contextlib.asynccontextmanager

@@ -20,11 +20,11 @@ from balsad.server.peer import PeerTls
 from balsad.server.raft import Message, MessageType, Snapshot
 from balsad.server.transport.http1_client import Dialer, DialError, HttpClient
 from balsad.server.transport.tls.peer import CertificateRefusedError, check_address, is_for_host
+from tests.integration.server.peer.conftest import Run
 from tests.kit.certs.authority import Authority
 from tests.kit.certs.certificate_kinds import KINDS
 from tests.kit.clusters.peers import Db, End, end, has_streams, join, until
 from tests.kit.waiting import TIMEOUT_S
-from tests.unit.server.peer.conftest import Run
 
 
 @pytest.fixture

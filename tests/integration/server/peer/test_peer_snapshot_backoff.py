@@ -11,8 +11,8 @@ from balsad.errors import StoppedError
 from balsad.server.peer import snapshot_backoff
 from balsad.server.peer.snapshot_backoff import EXPIRY_S, SnapshotBackoff
 from balsad.server.raft import Message, MessageType, Snapshot
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import Db, End, end, join, until
-from tests.unit.server.peer.conftest import Run
 
 FAILED = "failed to send database snapshot"
 

@@ -30,8 +30,8 @@ from balsad.server.proto import lease_pb2, rpc_pb2
 from balsad.server.raft import Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
 from balsad.server.transport.http1_reader import AnswerReader
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import End, end, until
-from tests.unit.server.peer.conftest import Run
 
 GREETING = {
     "X-Etcd-Cluster-Id": "c1",

@@ -18,8 +18,8 @@ from balsad.server.core.kv.requests import txn_of
 from balsad.server.core.kv.responses import delete_response, inner_header
 from balsad.server.mvcc import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
+from tests.integration.server.core.test_server_long_ranges import KEYS, SLICE, filled, write
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
-from tests.unit.server.core.test_server_long_ranges import KEYS, SLICE, filled, write
 
 
 def ranged(**fields: Any) -> rpc.RequestOp:

@@ -12,8 +12,8 @@ import pytest
 from balsad.server.config import parse_url
 from balsad.server.peer.refusals import GONE_S, REFUSALS_MIN, Refusals
 from balsad.server.transport.http1_client import Dialer, DialError
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import bound, end, join, until, url_of
-from tests.unit.server.peer.conftest import Run
 
 A, B = "http://10.0.0.1:2380", "http://10.0.0.2:2380"
 

@@ -11,8 +11,8 @@ from balsad.server.env.real import RealClock
 from balsad.server.peer.link import UrlPicker
 from balsad.server.peer.prober import RAFT_MESSAGE, Prober, ProbeStatus, clock_of
 from balsad.server.transport.http1_client import Dialer, HttpClient
+from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import bound, end, url_of
-from tests.unit.server.peer.conftest import Run
 
 
 def test_round_trips_are_smoothed_and_clocks_compared() -> None:
