@@ -231,3 +231,15 @@ def test_more_than_twelve_rows_are_sorted_too() -> None:
         values = [kv.value for kv in ask(store, request).kvs]
         assert values == sorted(values, reverse=reverse)
         assert len(values) == 200
+
+
+@pytest.mark.parametrize("order", ["NONE", "ASCEND"])
+@pytest.mark.parametrize("options", [{}, {"revision": 90}, {"keys_only": True}])
+def test_a_page_in_key_order_reads_only_its_own_values(order: str, options: dict[str, Any]) -> None:
+    store = new_store()
+    write(store, *[(b"%03d" % number, bytes(100)) for number in range(100)])
+    store.read_bytes_left = 400
+
+    page = ask(store, rpc.RangeRequest(key=b"0", range_end=b"1", limit=2, sort_order=order, **options))
+
+    assert ([kv.key for kv in page.kvs], page.more) == ([b"000", b"001"], True)

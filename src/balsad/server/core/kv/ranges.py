@@ -120,8 +120,12 @@ def execute_range(view: Store | WriteTxn, request: rpc_pb2.RangeRequest, header:
 def fetched(request: rpc_pb2.RangeRequest) -> int:
     """The number of rows to read from the range, 0 for all."""
     # Sorting and filtering need all rows. Otherwise one row above the limit decides on `more`.
-    is_plain = request.sort_order == _NONE and not _is_filtered(request)
-    return request.limit + 1 if request.limit > 0 and is_plain else 0
+    if request.limit <= 0 or _is_filtered(request):
+        return 0
+    # As in etcd, a sort target without an order sorts only the first rows.
+    order = request.sort_order
+    needs_first_rows = order == _NONE or (order == _ASCEND and request.sort_target == _KEY)
+    return request.limit + 1 if needs_first_rows else 0
 
 
 def _is_filtered(request: rpc_pb2.RangeRequest) -> bool:
