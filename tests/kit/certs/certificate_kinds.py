@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, padding, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID as Purpose
 
-from balsad.base.tls.der import children, content
+from balsad.base.tls.der import children, content, encode
 from balsad.base.tls.files import to_pem
 
 BOTH = (Purpose.SERVER_AUTH, Purpose.CLIENT_AUTH)
@@ -363,11 +363,6 @@ def rsa_key(bits: int) -> rsa.RSAPrivateKey:
     return rsa.generate_private_key(65537, bits)
 
 
-def _der(tag: int, value: bytes) -> bytes:
-    size = len(value).to_bytes(2).lstrip(b"\0") or b"\0"
-    return bytes([tag] if len(value) < 128 else [tag, 0x80 | len(size)]) + size + value
-
-
 _RSA_DIGESTS = {"MD5": 4, "SHA1": 5, "SHA256": 11, "SHA512": 13, "SHA224": 14}
 
 
@@ -378,10 +373,10 @@ def signed_again(issued: Issued, by: Issued, digest: str = "SHA256", **changes: 
     fields = b""
     for name, (tag, value) in zip(names, children(content(issued.certificate.tbs_certificate_bytes)), strict=True):
         if (changed := {"algorithm": algorithm, **changes}.get(name, value)) is not None:
-            fields += _der(tag, changed)
-    signed = _der(0x30, fields)
+            fields += encode(tag, changed)
+    signed = encode(0x30, fields)
     signature = by.key.sign(signed, padding.PKCS1v15(), getattr(hashes, digest)())
-    return replace(issued, altered=_der(0x30, signed + _der(0x30, algorithm) + _der(0x03, b"\0" + signature)))
+    return replace(issued, altered=encode(0x30, signed + encode(0x30, algorithm) + encode(0x03, b"\0" + signature)))
 
 
 def _altered(name: str, place: int, digest: str = "SHA256", **changes: bytes | None) -> Kind:
@@ -394,7 +389,7 @@ def _altered(name: str, place: int, digest: str = "SHA256", **changes: bytes | N
 
 
 def _common_name(tag: int, value: bytes) -> bytes:
-    return _der(0x31, _der(0x30, b"\x06\x03\x55\x04\x03" + _der(tag, value)))
+    return encode(0x31, encode(0x30, b"\x06\x03\x55\x04\x03" + encode(tag, value)))
 
 
 _add("md5_leaf", False, _altered, 0, "MD5")
@@ -535,3 +530,42 @@ _add("sends_expired_cross_certificate", True, _with_cross_certificate, days=(-9,
 _add("sends_old_and_new_ca_of_one_name", True, _with_both_cas)
 _add("sends_ca_of_its_own_name", True, _named_like_its_ca)
 _add("sends_root_with_any_purpose_leaf", True, _with_root, purposes=(Purpose.ANY_EXTENDED_KEY_USAGE,))
+
+
+def _sends_constrained_ca(name: str, permitted: x509.GeneralName, *leaf_names: str, **leaf_fields: Any) -> Kind:
+    """The leaf's common name looks like a DNS name."""
+    root = authority(f"{name} root")
+    middle = authority(f"{name} ca", root, extensions=((x509.NameConstraints([permitted], None), False),))
+    return Kind((issue("jane.doe", middle, names=leaf_names, **leaf_fields), middle), (root,))
+
+
+def _with_former_ca(name: str) -> Kind:
+    former = authority(f"{name} ca", days=(-9, -1))
+    leaf = issue(name, former, extensions=(_identified(former),))
+    return Kind((leaf, former), (authority(f"{name} ca", key=former.key),))
+
+
+def _trusted_leaf_with_ca(name: str, **ca_fields: Any) -> Kind:
+    root = authority(f"{name} ca", **ca_fields)
+    leaf = issue(name, root)
+    return Kind((leaf, root), (leaf,))
+
+
+_DOMAIN, _OWN_NAMES = x509.DNSName("b.test"), (HOST, "127.0.0.1")
+_add("sends_ca_for_other_domain", False, _sends_constrained_ca, _DOMAIN, *_OWN_NAMES)
+_add("sends_ca_for_parent_of_uri", True, _sends_constrained_ca, _URI, *_OWN_NAMES, "https://a.b.test/")
+_add("sends_ca_for_parent_of_email", True, _sends_constrained_ca, _EMAIL, *_OWN_NAMES, "x@a.b.test")
+_add("sends_ca_for_other_directory", True, _sends_constrained_ca, _DIRECTORY, *_OWN_NAMES)
+_add("sends_expired_ca_that_it_identifies", True, _with_former_ca)
+_add("trusted_leaf_sends_expired_ca", True, _trusted_leaf_with_ca, days=(-9, -1))
+_add("trusted_leaf_sends_ca_that_may_not_sign", True, _trusted_leaf_with_ca, usage=("crl_sign",))
+
+
+@kind
+def user_of_constrained_ca() -> Kind:
+    return replace(_sends_constrained_ca("user", _DOMAIN), as_server=False)
+
+
+@kind
+def unusual_user_of_constrained_ca() -> Kind:
+    return replace(_sends_constrained_ca("unusual user", _DOMAIN, usage=("data_encipherment",)), as_server=False)

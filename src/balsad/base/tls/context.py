@@ -158,6 +158,8 @@ class TrustContext(ssl.SSLContext):
         """
         self.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
         self.options |= ssl.OP_NO_RENEGOTIATION
+        # Otherwise OpenSSL also applies the DNS constraints of a CA to a common name such as jane.doe.
+        self.hostname_checks_common_name = False
         self._is_enabled = True
         self._allowed = allowed
         if any(0 < key_bits(root) < RSA_BITS_SAFE for root in self._roots):
@@ -194,6 +196,13 @@ class TrustContext(ssl.SSLContext):
         super().load_cert_chain(certfile, keyfile, password)
         self.allows_sha1 = relies_on_sha1(readable(certificates_of(certfile)))
         self._verifier = None
+
+    def blank_copy(self) -> TrustContext:
+        """A context with only the settings that a connection keeps when it changes its context."""
+        blank = TrustContext(self.protocol)
+        for name in (*_NATIVE_SETTINGS, "_host_flags", "num_tickets"):
+            _NATIVE[name].__set__(blank, _NATIVE[name].__get__(self))
+        return blank
 
     def __setattr__(self, name: str, value: object) -> None:
         # The setters of `ssl` recurse without end once gevent or eventlet has replaced `ssl.SSLContext`.

@@ -1,4 +1,4 @@
-"""Parser of DER, as needed for certificates and revocation lists: tag, length, content."""
+"""DER, as needed for certificates and revocation lists: tag, length, content."""
 
 from __future__ import annotations
 
@@ -57,3 +57,11 @@ def children(data: bytes) -> list[tuple[int, bytes]]:
         tag, start, at = element(data, at, len(data))
         elements.append((tag, data[start:at]))
     return elements
+
+
+def encode(tag: int, value: bytes) -> bytes:
+    """An element with this content."""
+    if len(value) < 0x80:
+        return bytes([tag, len(value)]) + value
+    length = len(value).to_bytes(4).lstrip(b"\0")
+    return bytes([tag, 0x80 | len(length)]) + length + value

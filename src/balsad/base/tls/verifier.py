@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
+from balsad.base.tls.anchor import make_anchor
 from balsad.base.tls.certificate import ANY_PURPOSE, Certificate, readable
 from balsad.base.tls.chain import CLIENT_AUTH, SERVER_AUTH, ChainSearch
 from balsad.base.tls.files import RSA_BITS_SAFE
@@ -42,10 +43,10 @@ class Verdict:
     __slots__ = ("anchors", "is_complete", "not_after", "not_before", "refusal")
 
     def __init__(
-        self, refusal: str, chain: Sequence[Link] = (), *, anchors: Sequence[Link] = (), is_complete: bool = True
+        self, refusal: str, chain: Sequence[Link] = (), *, anchors: Sequence[bytes] = (), is_complete: bool = True
     ) -> None:
         self.refusal = refusal
-        self.anchors = tuple(link.der for link in anchors)
+        self.anchors = tuple(anchors)
         """The certificates that OpenSSL must trust in order to follow a complete verdict."""
         self.is_complete = is_complete
         self.not_before = max((link.not_before for link in chain), default="")
@@ -88,6 +89,8 @@ class Verifier:
             with suppress(ValueError):
                 roots.append(Link(certificate.der))
         is_ordinary = len(roots) == len(candidates) and self._is_ordinary([*shown, *roots])
+        if len(shown) > 1 and any(root.der == shown[0].der for root in roots):
+            is_ordinary = False  # OpenSSL would check the CAs of a leaf that is itself trusted.
         has_signed = None if is_ordinary and not needs_signatures else _load_signature_check()
         search = ChainSearch(
             shown, roots, has_signed or _left_to_openssl, purpose=self._purpose, now=now, allows_sha1=self._allows_sha1
@@ -97,18 +100,24 @@ class Verifier:
             return Verdict(search.refusal)
         if has_signed is None:
             return Verdict("", chain, is_complete=False)
-        return Verdict("", chain, anchors=self._choose_anchors(shown, chain))
+        return Verdict("", chain, anchors=self._choose_anchors(shown, chain, has_signed))
 
-    def _choose_anchors(self, shown: list[Link], chain: list[Link]) -> list[Link]:
-        """The leaf, and its verified issuer where that helps.
+    def _choose_anchors(
+        self, shown: list[Link], chain: list[Link], has_signed: Callable[[Link, Link], bool]
+    ) -> list[bytes]:
+        """The leaf, and an anchor for its issuer where that helps.
 
         If OpenSSL trusts only the leaf, it still builds a chain from the CAs that the peer sent, and checks it. If it
         trusts the issuer too, it ignores those CAs, but checks the usages of the leaf.
         """
-        issuer = _folded(chain[0].issuer)
-        if self._has_ordinary_usage(chain[0]) and any(_folded(link.subject) == issuer for link in shown[1:]):
-            return chain[:2]
-        return chain[:1]
+        leaf = chain[0]
+        sent_issuers = [link for link in shown[1:] if _folded(link.subject) == _folded(leaf.issuer)]
+        if sent_issuers and self._has_ordinary_usage(leaf):
+            # The chain of a leaf that is itself trusted has no issuer.
+            issuer = chain[1] if len(chain) > 1 else sent_issuers[0]
+            if has_signed(issuer, leaf):
+                return [leaf.der, make_anchor(leaf, issuer)]
+        return [leaf.der]
 
     def _has_ordinary_usage(self, leaf: Link) -> bool:
         if leaf.has_netscape_type or (ANY_PURPOSE in leaf.purposes and self._purpose not in leaf.purposes):

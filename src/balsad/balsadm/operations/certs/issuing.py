@@ -173,7 +173,7 @@ def signing_request(
     fields = draft.tbs_certrequest_bytes
     start, end = der.enter(fields, 0, len(fields))
     swapped = fields[start:end].replace(pem.key_der(stand_in.public_key()), pem.key_der(public_key))
-    content = _element(der.SEQUENCE, swapped)
+    content = der.encode(der.SEQUENCE, swapped)
     signed = _with_signature(draft.public_bytes(Encoding.DER), content, key.sign(content, public_key))
     request = x509.load_der_x509_csr(signed)
     if not request.is_signature_valid:
@@ -222,11 +222,4 @@ def _with_signature(draft: bytes, content: bytes, signature: bytes) -> bytes:
     _, algorithm_start = der.enter(draft, start, end)
     _, algorithm_end = der.enter(draft, algorithm_start, end)
     algorithm = draft[algorithm_start:algorithm_end]
-    return _element(der.SEQUENCE, content + algorithm + _element(der.BIT_STRING, b"\0" + signature))
-
-
-def _element(tag: int, content: bytes) -> bytes:
-    if len(content) < 0x80:
-        return bytes([tag, len(content)]) + content
-    length = len(content).to_bytes((len(content).bit_length() + 7) // 8, "big")
-    return bytes([tag, 0x80 | len(length)]) + length + content
+    return der.encode(der.SEQUENCE, content + algorithm + der.encode(der.BIT_STRING, b"\0" + signature))
