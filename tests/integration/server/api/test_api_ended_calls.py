@@ -10,10 +10,12 @@ import ssl
 import struct
 import tempfile
 from collections import Counter
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
+from cryptography import x509
 from google.protobuf import json_format, message_factory
 from websockets.frames import Frame, Opcode
 
@@ -25,6 +27,8 @@ from balsad.server.peer.member_handlers import MemberPages
 from balsad.server.peer.raft_handlers import RaftHandlers
 from balsad.server.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from balsad.testing.certificates import write_certificates
+from tests.integration.server.transport.test_interop_attacks import resident_mb
+from tests.kit.certs.certificate_kinds import Kind, authority, issue
 from tests.kit.clusters.clusters import cluster
 from tests.kit.fakes import wire
 from tests.kit.processes.proxies import start_proxy
@@ -418,6 +422,57 @@ def test_members_make_no_garbage_with_forwarded_calls_logins_and_a_peer_that_com
 
     # The first round imports modules.
     assert not any(garbage[1:]), str([dict(found) for found in garbage[1:]])
+
+
+def probe_over_tls(port, tls):
+    """One request, and a proper shutdown: without that, OpenSSL discards the session."""
+    with Connection(port, tls) as connection:
+        connection.socket.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        with contextlib.closing(http.client.HTTPResponse(connection.socket)) as response:
+            response.begin()
+            response.read()
+        with contextlib.suppress(OSError):
+            connection.socket.unwrap()
+    return True
+
+
+@pytest.mark.long
+def test_closed_tls_connections_leave_nothing_in_the_process(tmp_path):
+    """OpenSSL's memory is not Python's. The client's certificate is large, so that a few sessions would show."""
+    root = authority("ca")
+    cert, key, ca = Kind((issue("member", root),), (root,)).write(tmp_path / "member")
+    padding = x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), bytes(80_000))
+    client_pair = Kind((issue("client", root, extensions=[(padding, False)]),), ()).write(tmp_path / "client")[:2]
+    files = (f"--cert-file={cert}", f"--key-file={key}", f"--trusted-ca-file={ca}")
+    like = SimpleNamespace(client_port=HeldPort(), peer_port=HeldPort())
+    client_port, peer_port = HeldPort(), HeldPort()
+    flags = (
+        *files,
+        *[flag.replace("--", "--peer-", 1) for flag in files],
+        f"--listen-client-urls=http://127.0.0.1:{like.client_port.number},https://127.0.0.1:{client_port.number}",
+        f"--listen-peer-urls=http://127.0.0.1:{like.peer_port.number},https://127.0.0.1:{peer_port.number}",
+    )
+    growth_mb = {}
+    with (
+        start(balsad(), tmp_path / "data", *flags, like=like) as member,
+        start_proxy(balsad(), tmp_path, member.address, *files, healthy=False) as proxy,
+    ):
+        listeners = {"client": (member, client_port), "peer": (member, peer_port), "proxy": (proxy, proxy.port)}
+        for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+            tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            tls.maximum_version = version
+            tls.load_verify_locations(ca)
+            tls.load_cert_chain(*client_pair)
+            for name, (server, port) in listeners.items():
+                probe = partial(probe_over_tls, port.number, tls)
+                for _ in range(10):
+                    wait_until(probe, server.logs, ignoring=ConnectionRefusedError)
+                before = resident_mb(server)
+                for _ in range(80):
+                    probe()
+                growth_mb[name, version.name] = resident_mb(server) - before
+
+    assert max(growth_mb.values()) < 6, growth_mb
 
 
 IDLE = Counter(Http2Connection=7, Task=10)

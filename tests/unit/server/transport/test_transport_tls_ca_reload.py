@@ -40,11 +40,16 @@ def client_of(pki: Pki, tmp_path: Path) -> ssl.SSLContext:
     return context
 
 
-def connect(keeper: CertificateKeeper, context: ssl.SSLContext, session=None) -> ssl.SSLObject:
+def accept(keeper: CertificateKeeper) -> tuple[ssl.SSLObject, ssl.MemoryBIO, ssl.MemoryBIO]:
+    """The server's end of a connection before its handshake, with its input and output."""
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    return keeper.context.wrap_bio(incoming, outgoing, server_side=True), incoming, outgoing
+
+
+def connect(keeper: CertificateKeeper, context: ssl.SSLContext, session=None, accepted=None) -> ssl.SSLObject:
     """The client's end of a connection in memory. Raises ssl.SSLError if the server rejects it."""
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    server, to_server, to_client = accepted or accept(keeper)
     client = context.wrap_bio(to_client, to_server, session=session)
-    server = keeper.context.wrap_bio(to_server, to_client, server_side=True)
     for end in (client, server) * 3:
         with suppress(ssl.SSLWantReadError):
             end.do_handshake()
@@ -75,8 +80,11 @@ def test_a_resumed_session_is_verified_like_a_new_one(
     keeper, client = CertificateKeeper(tls), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     client.check_hostname, client.verify_mode, client.maximum_version = False, ssl.CERT_NONE, version
     client.load_cert_chain(*kind.write(tmp_path)[:2])
+    # Only connections that were accepted before a handshake share its session cache.
+    early = [accept(keeper) for _ in range(3)]
     first = connect(keeper, client)
-    second = connect(keeper, client, first.session)
+    assert not connect(keeper, client, first.session).session_reused
+    second = connect(keeper, client, first.session, early.pop())
     assert second.session_reused == (version == ssl.TLSVersion.TLSv1_2)
     # These are compared with the revocation list.
     assert presented_serials(second.server_end) == [issued.certificate.serial_number for issued in kind.chain]
@@ -87,9 +95,9 @@ def test_a_resumed_session_is_verified_like_a_new_one(
     else:
         Path(tls.trusted_ca_file).write_bytes(authority("root" if change == "replaced root" else "other").pem)
 
-    for session in (first.session, first.session, None):
+    for session in (first.session, first.session, first.session, None):
         with pytest.raises(ssl.SSLError):
-            connect(keeper, client, session)
+            connect(keeper, client, session, early.pop() if early else None)
 
 
 def test_an_unusable_ca_file_leaves_the_previous_one_in_use(tls: ServerTls, tmp_path: Path) -> None:

@@ -49,6 +49,31 @@ class ServerTls:
     """A further check of a valid certificate, for example for allowed names."""
 
 
+class _ListenerContext(TrustContext):
+    """A context that keeps no sessions of closed connections.
+
+    OpenSSL caches up to 20,480 TLS 1.2 sessions, with their clients' certificates, in the context that created the
+    connection. Python can neither disable nor empty that cache. So connections are created by a blank context, which is
+    replaced once it has a session, and is freed with its last connection. TLS 1.3 and tickets add no sessions.
+    """
+
+    _creator: TrustContext | None = None
+
+    def wrap_bio(
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,
+        server_hostname: str | bytes | None = None,
+        session: ssl.SSLSession | None = None,
+    ) -> ssl.SSLObject:
+        if self._creator is None or self._creator.session_stats()["number"]:
+            self._creator = self.blank_copy()
+        connection = self._creator.wrap_bio(incoming, outgoing, server_side, server_hostname, session)
+        connection.context = self
+        return connection
+
+
 class CertificateKeeper:
     """The context of a listener, replaced after each renewal of its files."""
 
@@ -80,7 +105,7 @@ def why_unusable(tls: ServerTls) -> str:
 
 def make_context(tls: ServerTls) -> ssl.SSLContext:
     """Make a context. Raises: OSError; ssl.SSLError with a file's error; ValueError for an unknown cipher suite."""
-    context = TrustContext(ssl.PROTOCOL_TLS_SERVER)
+    context = _ListenerContext(ssl.PROTOCOL_TLS_SERVER)
     _prepare(context, tls)
     context.set_alpn_protocols(["h2", "http/1.1"])
     # As many as in Go: each takes a sixth of the handshake's time, and etcd's clients do not use them.
@@ -92,8 +117,7 @@ def make_context(tls: ServerTls) -> ssl.SSLContext:
     else:
         context.load_default_certs(ssl.Purpose.CLIENT_AUTH)
     context.verify_mode = ssl.CERT_REQUIRED
-    # A ticket lacks the client's intermediate CAs, so its chain could not be verified again. A TLS 1.2 session that is
-    # resumed by its ID has them.
+    # A ticket lacks the client's intermediate CAs, so its chain could not be verified again.
     context.options |= ssl.OP_NO_TICKET
     context.num_tickets = 0
     context.trust(lambda: _plain(tls), tls.allowed)
