@@ -1,4 +1,7 @@
-"""etcd's watch guarantees hold for any reader behaviour: ordered, unique, gapless and atomic per revision."""
+"""etcd's watch guarantees hold for any reader behaviour: ordered, unique, gapless and atomic per revision.
+
+A compaction cancels no watcher that has been synced, unless its client has stalled.
+"""
 
 from __future__ import annotations
 
@@ -7,10 +10,12 @@ from collections.abc import Iterator
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from balsad.errors import RequestError
 from balsad.server.mvcc import PROGRESS_ID, Event, NoLeases, Store, WatchBatch, WatchStream, catch_up, watch
+from balsad.server.mvcc.watch_retention import STALL_TICKS
+from balsad.server.mvcc.watcher_group import WAITING
 from balsad.server.proto import kv_pb2
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Put, apply, in_range
 from tests.kit.fakes.memory_backend import MemoryBackend
@@ -46,7 +51,9 @@ class Reader:
         self.cancelled: set[int] = set()
         self.over: dict[int, int] = {}
         """Watches that a compaction ended: they hold their ids until they are canceled."""
-        self.stream: WatchStream = store.watchers.open(self.take)
+        self.protected: set[int] = set()
+        """Watches that no compaction may cancel."""
+        self.stream: WatchStream = store.watchers.open(self.take, unread=lambda: int(self.room == 0))
         self.quiet = False
 
     @property
@@ -67,6 +74,7 @@ class Reader:
         assert watch_id not in self.over
         if batch.compact_revision:
             assert batch.compact_revision == self.store.compact_revision
+            assert watch_id not in self.protected
             self.over[watch_id] = batch.compact_revision
         self.told[watch_id].append(batch)
         return True
@@ -80,6 +88,13 @@ class Watching(RuleBasedStateMachine):
         self.store.restore()
         self.model = Model()
         self.readers = [Reader(self.store), Reader(self.store)]
+
+    @initialize(events_at_once=st.sampled_from([1, 2, 1000]), room=st.integers(0, 4))
+    def begin(self, events_at_once: int, room: int) -> None:
+        self.store.watchers.events_at_once = events_at_once
+        self.read(0, room)
+        for which in (0, 1):
+            self.watch(which, b"a", b"d", 0, True, 0, (False, False))
 
     @rule(key=keys, value=st.sampled_from([b"", b"v", b"x" * 100]))
     def put(self, key: bytes, value: bytes) -> None:
@@ -130,6 +145,7 @@ class Watching(RuleBasedStateMachine):
         assert reader.stream.cancel(pick) == was_in_use
         if was_in_use:
             reader.cancelled.add(pick)
+            reader.protected.discard(pick)
             reader.interest.pop(pick, None)
             reader.over.pop(pick, None)
 
@@ -160,18 +176,47 @@ class Watching(RuleBasedStateMachine):
             reader.stream.request_progress(pick)
 
     @precondition(lambda self: self.store.current_revision > 3)
-    @rule(back=st.integers(0, 10))
-    def compact(self, back: int) -> None:
+    @rule(back=st.sampled_from([0, 0, 1, 2, 10]), steps=st.sampled_from([0, 2, 100]))
+    def compact(self, back: int, steps: int) -> None:
         revision = self.store.current_revision - back
         if revision > self.store.compact_revision:
-            job = self.store.compact(revision)
+            self.store.compact(revision)
             self.model.compacted = revision
-            while not job.step():
-                pass
+        self.step_compactions(steps)
+
+    def step_compactions(self, steps: int) -> None:
+        for _ in range(steps):
+            if self.store.compactions:
+                self.store.compactions[0].step()
+
+    @precondition(lambda self: self.store.compactions)
+    @rule()
+    def stall(self) -> None:
+        """Clients that read nothing do not hold up a compaction."""
+        hub = self.store.watchers
+        for _ in range(len(self.readers) + 1):
+            hub.retry_victims()
+            for reader in self.readers:
+                if reader.room == 0:
+                    reader.protected.clear()
+            for _ in range(STALL_TICKS + 1):
+                hub.tick()
+            self.step_compactions(300)
+        assert not self.store.compactions
+
+    @invariant()
+    def protect_synced_watchers(self) -> None:
+        for reader in self.readers:
+            if not reader.stream.is_blocked:
+                reader.protected |= {
+                    each.id for each in self.store.watchers.synced.all() if each.stream is reader.stream
+                }
 
     @rule(data=st.booleans())
     def replace_backend(self, data: bool) -> None:
         """A follower that fell behind goes on with the leader's file."""
+        for reader in self.readers:
+            reader.protected.clear()
         self.store.replace_backend(self.backend.copy() if data else self.backend)
         self.backend = self.store.backend  # type: ignore[assignment]
 
@@ -186,6 +231,7 @@ class Watching(RuleBasedStateMachine):
         hub = self.store.watchers
         open_watches = sum(len(reader.stream.watchers) for reader in self.readers)
         unsynced = sum(len(reader.stream.unsynced) for reader in self.readers)
+        unsynced += sum(each.state == WAITING for reader in self.readers for each in reader.stream.watchers.values())
         held = sum(reader.stream.held is not None for reader in self.readers)
         assert hub.watcher_count == open_watches == hub.synced.size + unsynced + held
         assert hub.slow_count == unsynced + held
@@ -204,6 +250,7 @@ class Watching(RuleBasedStateMachine):
         assert not hub.wants_sync
         assert not hub.wants_retry
         assert hub.slow_count == 0
+        assert not hub.retention.lagging
         for reader in self.readers:
             for watch_id in reader.interest:
                 self.check(reader, watch_id)

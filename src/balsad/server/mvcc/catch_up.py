@@ -3,14 +3,14 @@
 A watch on one key asks the index for the key's revisions. Watches on ranges
 share one pass over the `key` bucket, from the lowest revision that any of them
 still needs. Watches that are much further behind than the others wait for a later pass. A pass ends before a
-large revision, which it leaves to `large_revision`.
+large revision, which it leaves to `large_revision`. Equal watchers at the same revision share one batch.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.mvcc.event import Event, delete_event, put_event
+from balsad.server.mvcc.event import Event, WatchBatch, delete_event, put_event
 from balsad.server.mvcc.key_value import key_of
 from balsad.server.mvcc.large_revision import BYTES_PER_EVENT
 from balsad.server.mvcc.revision import is_tombstone, meta_key, unpack_revision
@@ -34,15 +34,29 @@ EVENTS_PER_PASS: Final = 4096
 _ROWS_AT_ONCE_MIN: Final = 8
 _WATCHERS_PER_EVENT: Final = 8
 """Number of watchers that get an event in the time of reading and encoding it."""
+SHARED_PER_EVENT: Final = 32
+"""Number of small encoded events that are sent to a further watcher in the time of encoding one."""
+_SMALL_EVENT_BYTES: Final = 128
 
 
 class _Missed:
-    """The missed events of one watcher."""
+    """The missed events of one watcher, and of those that are equal to it."""
 
-    __slots__ = ("events", "last", "next_revision", "revisions", "size", "size_max", "store", "wants_previous")
+    __slots__ = (
+        "events",
+        "last",
+        "next_revision",
+        "revisions",
+        "size",
+        "size_max",
+        "store",
+        "wants_previous",
+        "watchers",
+    )
 
     def __init__(self, watcher: Watcher, store: Store) -> None:
         self.store = store
+        self.watchers = [watcher]
         self.wants_previous = watcher.wants_previous
         # Events beyond the space in the stream would be read in vain.
         self.size_max = max(1, min(BYTES_PER_BATCH, watcher.stream.room()))
@@ -116,7 +130,7 @@ class CatchUp:
         next_revision = missed.next_revision
         if not next_revision:
             next_revision = metas[-1][0] + 1 if len(metas) > REVISIONS_PER_BATCH else store.current_revision + 1
-        hub.caught_up(watcher, missed.events, next_revision)
+        hub.caught_up(watcher, WatchBatch(store.current_revision, missed.events), missed.size, next_revision)
         return missed
 
     def _ranges(self, hub: WatchHub, watchers: list[Watcher]) -> None:
@@ -127,12 +141,11 @@ class CatchUp:
         window_start = watchers[self._round % len(watchers)].min_revision - REVISIONS_PER_BATCH
         start = min(watcher.min_revision for watcher in watchers if watcher.min_revision >= window_start)
         joined = WatcherGroup()
-        missed: dict[Watcher, _Missed] = {}
-        for watcher in watchers:
-            if watcher.min_revision >= start:
-                joined.add(watcher)
-                missed[watcher] = _Missed(watcher, store)
-        rows_at_once = min(ROWS_AT_ONCE, max(_ROWS_AT_ONCE_MIN, EVENTS_PER_PASS // (4 * len(missed))))
+        joining = [watcher for watcher in watchers if watcher.min_revision >= start]
+        missed = _group_equal(joining, store)
+        for watcher in missed:
+            joined.add(watcher)
+        rows_at_once = min(ROWS_AT_ONCE, max(_ROWS_AT_ONCE_MIN, EVENTS_PER_PASS // (4 * len(joining))))
         # A negative start means the beginning of the bucket.
         reader = RowReader(store.backend, max(start, 0), current, min(rows_at_once, _ROWS_AT_ONCE_MIN))
         rows_read = size = sent = revision = revision_cost = large_revision = 0
@@ -152,23 +165,49 @@ class CatchUp:
                 event_size = _add_missed_event(interested, missed, row_key, key, kv) if interested else 0
                 rows_read += 1
                 size += max(len(kv), event_size)
-                sent += len(interested)
-                revision_cost += 1 + len(interested) // _WATCHERS_PER_EVENT + event_size // BYTES_PER_EVENT
+                deliveries = len(interested)
+                if len(joining) > len(missed):
+                    deliveries += _sharing_cost(interested, missed, event_size)
+                sent += deliveries
+                revision_cost += 1 + deliveries // _WATCHERS_PER_EVENT + event_size // BYTES_PER_EVENT
             if large_revision or _are_full(missed):
                 break
             # About one batch in each read.
             fitting = BYTES_PER_BATCH * rows_read // size if size else rows_at_once
             reader.set_limit(min(rows_at_once, max(_ROWS_AT_ONCE_MIN, fitting)))
         read_to = large_revision - 1 if large_revision else reader.read_to
-        for watcher, piece in missed.items():
+        for piece in missed.values():
             if piece.size >= piece.size_max and size < BYTES_PER_PASS:
                 self.is_cut_short = True
             while piece.events and piece.events[-1].mod_revision > read_to:
                 piece.events.pop()
-            if watcher.min_revision <= read_to and not watcher.stream.is_blocked:
-                hub.caught_up(watcher, piece.events, piece.next_revision or read_to + 1)
-            if large_revision and watcher.min_revision == large_revision and watcher.state == UNSYNCED:
-                hub.wait_for_large(watcher)
+            batch = WatchBatch(current, piece.events)
+            for watcher in piece.watchers:
+                if watcher.state == UNSYNCED and watcher.min_revision <= read_to and not watcher.stream.is_blocked:
+                    hub.caught_up(watcher, batch, piece.size, piece.next_revision or read_to + 1)
+                if large_revision and watcher.min_revision == large_revision and watcher.state == UNSYNCED:
+                    hub.wait_for_large(watcher)
+
+
+def _group_equal(watchers: list[Watcher], store: Store) -> dict[Watcher, _Missed]:
+    """An empty batch for each group of equal watchers, by the first of them."""
+    groups: dict[tuple[bytes, bytes, int, int], _Missed] = {}
+    for watcher in watchers:
+        name = (watcher.key, watcher.end, watcher.min_revision, watcher.options)
+        group = groups.get(name)
+        if group is None:
+            groups[name] = _Missed(watcher, store)
+        else:
+            group.watchers.append(watcher)
+    return {group.watchers[0]: group for group in groups.values()}
+
+
+def _sharing_cost(watchers: list[Watcher], missed: dict[Watcher, _Missed], event_size: int) -> int:
+    """The cost, in events, of also sending an event to all that share the batches of these watchers."""
+    others = 0
+    for watcher in watchers:
+        others += len(missed[watcher].watchers) - 1
+    return min(others, others * (1 + event_size // _SMALL_EVENT_BYTES) // SHARED_PER_EVENT)
 
 
 def _are_full(missed: dict[Watcher, _Missed]) -> bool:

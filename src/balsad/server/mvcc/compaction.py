@@ -43,6 +43,7 @@ class CompactionJob:
         "_rows",
         "_sorted",
         "_store",
+        "began_tick",
         "deleted",
         "finished",
         "grouped",
@@ -52,6 +53,7 @@ class CompactionJob:
     def __init__(self, store: Store, revision: int, hash_job: HashJob | None) -> None:
         self._store = store
         self.revision = revision
+        self.began_tick = store.watchers.retention.ticks
         self.finished = False
         # Number of revisions dropped from the index, and of rows deleted, so far.
         self.grouped = 0
@@ -79,8 +81,12 @@ class CompactionJob:
         first = self._store.compactions[0]
         if any(job.read_at < first.revision for job in self._store.range_jobs):
             return False  # they scan the index, without waiting for a client
-        if self._store.watchers.reads_before(first.revision):
-            self._store.watchers.large_step()
+        watchers = self._store.watchers
+        if not watchers.retention.try_release(first.revision, first.began_tick):
+            watchers.sync_step()
+            return False
+        if watchers.reads_before(first.revision):
+            watchers.large_step()
             return False
         first._batch()
         if first.finished:

@@ -34,8 +34,6 @@ _SEND_COST: Final = 8
 _SENT_AT_ONCE_BYTES: Final = 1 << 20
 """About as much of a message as a socket takes at once."""
 
-_Options = tuple[bool, bool, bool]
-
 
 class _Message:
     """Events as fields of a WatchResponse, and the size of each. BytesIO returns its bytes without a copy."""
@@ -58,24 +56,24 @@ class _Chunk:
         self.stop = rows[-1][0] + b"\0"
         self.lowest = min(keys)
         self.highest = max(keys)
-        self.encoded: dict[_Options, _Message] = {}
+        self.encoded: dict[int, _Message] = {}
 
 
 class LargeRevision:
     def __init__(self, hub: WatchHub, store: Store, revision: int) -> None:
         self.revision = revision
-        self.oldest_read = max(revision - 1, store.compact_revision)
+        self.oldest_read = max(revision - 1, hub.retention.oldest_revision)
         """The oldest revision that it reads. A compaction of that waits."""
         self._hub = hub
         self._store = store
         self._chunks: list[_Chunk] = []
         self._reused_bytes = 0
         # Each watcher with the revision for its response's header.
-        self._audiences: dict[tuple[bytes, bytes, _Options], deque[tuple[Watcher, int]]] = {}
+        self._audiences: dict[tuple[bytes, bytes, int], deque[tuple[Watcher, int]]] = {}
         self._work: Iterator[int] | None = None
 
     def add(self, watcher: Watcher) -> None:
-        audience = self._audiences.setdefault((watcher.key, watcher.end, _options(watcher)), deque())
+        audience = self._audiences.setdefault((watcher.key, watcher.end, watcher.options), deque())
         audience.append((watcher, self._store.current_revision))
 
     def abandon(self) -> list[Watcher]:
@@ -153,7 +151,7 @@ class LargeRevision:
     ) -> Iterator[int]:
         """`rows` are those of the chunk, if they are at hand."""
         is_whole = watcher.covers(chunk.lowest) and watcher.covers(chunk.highest)
-        reused = chunk.encoded.get(_options(watcher)) if is_whole else None
+        reused = chunk.encoded.get(watcher.options) if is_whole else None
         if reused is not None:
             message.sizes.extend(reused.sizes)
             yield 1 + message.body.write(reused.body.getvalue()) // BYTES_PER_EVENT
@@ -161,7 +159,7 @@ class LargeRevision:
         offset, count = message.body.tell(), len(message.sizes)
         yield from self._encode(watcher, rows or self._store.backend.scan(KEY_BUCKET, chunk.start, chunk.stop), message)
         if is_whole and self._reused_bytes + message.body.tell() - offset <= REUSED_BYTES_MAX:
-            kept = chunk.encoded[_options(watcher)] = _Message()
+            kept = chunk.encoded[watcher.options] = _Message()
             with message.body.getbuffer() as view:
                 self._reused_bytes += kept.body.write(view[offset:].tobytes())
             kept.sizes = message.sizes[count:]
@@ -187,10 +185,6 @@ class LargeRevision:
             if size >= BYTES_PER_EVENT:
                 yield size // BYTES_PER_EVENT
         yield cost
-
-
-def _options(watcher: Watcher) -> _Options:
-    return watcher.no_put, watcher.no_delete, watcher.wants_previous
 
 
 def _overlaps(watcher: Watcher, chunk: _Chunk) -> bool:

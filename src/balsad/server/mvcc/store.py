@@ -103,6 +103,7 @@ class Store:
         self.apart: dict[bytes, bytes | None] = {}
         self.is_apart = False
         self._synced = self.watchers.synced
+        self._retention = self.watchers.retention
         self._live = self.index.live
         self._kvs = self.cache.kvs
         self._lease_by_key = leases.lease_by_key
@@ -146,6 +147,8 @@ class Store:
         self.current_revision = self.head = restored.current_revision
         if restored.scheduled > restored.compact_revision:
             self.begin_compaction(restored.scheduled, with_hash=False)
+        # A resumed compaction may already have deleted rows.
+        self._retention.oldest_revision = self.compact_revision
         return before
 
     def _take_rows(self, rows: dict[bytes, bytes | None]) -> None:
@@ -356,8 +359,8 @@ class Store:
         return list(map(self._live.__getitem__, self.index.keys(key, end, 0)))
 
     def get_at(self, key: bytes, revision: int) -> bytes | None:
-        """The KeyValue of a key at a revision; None if there is none, or the revision is compacted."""
-        if revision < self.compact_revision:
+        """The KeyValue of a key at a revision; None if there is none, or the revision is no longer retained."""
+        if revision < self._retention.oldest_revision:
             return None
         if self._replaced_kv is not None and revision == self.current_revision - 1 and key == self._replaced_key:
             return self._replaced_kv
@@ -393,6 +396,7 @@ class Store:
         job = CompactionJob(self, revision, hash_job)
         self.compact_revision = revision
         self.compactions.append(job)
+        self._retention.try_release(revision, job.began_tick)
         return job
 
     def hash_job(self, revision: int) -> HashJob:

@@ -11,7 +11,8 @@
              |   went out +----------------------+
              +--------------------------------> SYNCED
 
-A synced or unsynced watcher whose next revision is large is WAITING until `large_revision` has sent it.
+A synced or unsynced watcher whose next revision is large is WAITING until `large_revision` has sent it. A compaction
+cancels the watchers behind it, except those for which `watch_retention` makes it wait.
 
 A full sink blocks its stream. The batch that it refused is kept with the stream, if all kept batches together are
 small. All other watchers of a blocked stream only keep the revision at which to continue, and read the events from the
@@ -23,12 +24,14 @@ Source: etcd server/mvcc watchable_store.go, watcher.go and watcher_group.go.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.mvcc.catch_up import CatchUp
+from balsad.server.mvcc.catch_up import SHARED_PER_EVENT, CatchUp
 from balsad.server.mvcc.event import Event, WatchBatch
 from balsad.server.mvcc.large_revision import BYTES_PER_EVENT, LargeRevision
 from balsad.server.mvcc.sorted_keys import SortedKeys
+from balsad.server.mvcc.watch_retention import WatchRetention
 from balsad.server.mvcc.watch_stream import FreeBytes, Sink, WatchStream
 from balsad.server.mvcc.watcher_group import GONE, SYNCED, UNSYNCED, VICTIM, WAITING, Watcher, WatcherGroup
 
@@ -38,8 +41,8 @@ if TYPE_CHECKING:
 WATCHERS_PER_PASS: Final = 512
 EVENTS_AT_ONCE: Final = 1000
 """A revision is large if it takes more work than encoding this many events. A slice does half as much."""
-_SHARED_PER_EVENT: Final = 32
-"""Number of encoded events that are sent to a further watcher in the time of encoding one."""
+_EVENTS_PER_SEND: Final = 128
+"""A watcher gets this many encoded events in about the time that any write takes to send it a message."""
 _LARGE_IN_PROGRESS_MAX: Final = 4
 
 HELD_BYTES_MAX: Final = 32 << 20
@@ -53,6 +56,7 @@ class WatchHub:
     def __init__(self, store: Store) -> None:
         self._store = store
         self.synced = WatcherGroup()
+        self.retention = WatchRetention()
         self.stream_count = 0
         self.watcher_count = 0
         self.event_count = 0
@@ -65,6 +69,8 @@ class WatchHub:
         self.events_at_once = EVENTS_AT_ONCE
         self._large: dict[int, LargeRevision] = {}
         self._large_steps = 0
+        # Whether the watchers of a large revision still lack the writes that did not wait for it.
+        self._has_backlog = False
         # Kept while watchers are behind: those whose stream was full reuse what it has encoded.
         self._last_large: LargeRevision | None = None
 
@@ -85,14 +91,20 @@ class WatchHub:
 
     @property
     def wants_large_step(self) -> bool:
-        return bool(self._large)
+        return bool(self._large) or self._has_backlog
 
     @property
     def wants_retry(self) -> bool:
         """Whether retry_victims has something to do."""
         return bool(self._blocked)
 
-    def open(self, sink: Sink, room: FreeBytes = lambda: ROOMY, takes_encoded: bool = False) -> WatchStream:
+    def open(
+        self,
+        sink: Sink,
+        room: FreeBytes = lambda: ROOMY,
+        takes_encoded: bool = False,
+        unread: Callable[[], int] | None = None,
+    ) -> WatchStream:
         """Open a stream, whose watchers share one sink.
 
         `room` returns the number of bytes of past events that the sink would accept now; with 0 it is asked again
@@ -100,9 +112,11 @@ class WatchHub:
 
         The sink is called with (watch_id, batch) and returns whether it accepts the batch. It
         must not call the hub, except for `resume`. `takes_encoded`: it needs no `events` in a batch with `sizes`.
+
+        `unread` returns the number of bytes that wait for the client. Without it, a full sink counts as stalled.
         """
         self.stream_count += 1
-        return WatchStream(self, sink, room, takes_encoded)
+        return WatchStream(self, sink, room, takes_encoded, unread)
 
     def notify(self, events: list[Event], revision: int) -> None:
         """Send all events of a finished write, in order, to the synced watchers."""
@@ -131,15 +145,18 @@ class WatchHub:
         by_range: dict[int, tuple[dict[Watcher, None], list[Event]]] = {}
         for event in events:
             for together in self.synced.sets_watching(event.key):
-                by_range.setdefault(id(together), (together, []))[1].append(event)
-                cost += 1 + len(together) // _SHARED_PER_EVENT
+                in_range = by_range.setdefault(id(together), (together, []))[1]
+                in_range.append(event)
+                cost += 1
+                if len(in_range) > _EVENTS_PER_SEND:
+                    cost += len(together) // SHARED_PER_EVENT
             if cost > self.events_at_once:
                 return None
         batches: list[tuple[Watcher, WatchBatch]] = []
         for together, in_range in by_range.values():
             by_options: dict[int, WatchBatch] = {}
             for watcher in together:
-                options = watcher.no_put + 2 * watcher.no_delete + 4 * watcher.wants_previous
+                options = watcher.options
                 batch = by_options.get(options)
                 if batch is None:
                     wanted = [
@@ -165,7 +182,7 @@ class WatchHub:
     def wait_for_large(self, watcher: Watcher) -> None:
         """Let a synced or unsynced watcher wait for its next revision."""
         if watcher.state == SYNCED:
-            self.synced.remove(watcher)
+            self._fall_behind(watcher)
         else:
             self._leave_unsynced(watcher)
         watcher.state = WAITING
@@ -173,12 +190,19 @@ class WatchHub:
         job = self._large.get(revision)
         if job is None:
             job = self._last_large
-            if job is None or job.revision != revision or job.oldest_read < self._store.compact_revision:
+            if job is None or job.revision != revision or job.oldest_read < self.retention.oldest_revision:
                 job = LargeRevision(self, self._store, revision)
             self._large[revision] = job
         job.add(watcher)
 
     def large_step(self) -> None:
+        """Do one slice of the work that writes have deferred: a large revision, or the backlog after it."""
+        if self._large:
+            self._step_large_revision()
+        elif self._has_backlog:
+            self.sync_step()
+
+    def _step_large_revision(self) -> None:
         """Do one slice of a large revision. The oldest few alternate, so that a huge one does not delay all others."""
         jobs = list(self._large.values())[:_LARGE_IN_PROGRESS_MAX]
         if jobs:
@@ -191,6 +215,10 @@ class WatchHub:
     def reads_before(self, revision: int) -> bool:
         """Whether a large revision still needs what a compaction at `revision` would delete."""
         return any(job.oldest_read < revision for job in self._large.values())
+
+    def tick(self) -> None:
+        """Call this every `watch_retention.TICK_S` while there are lagging watchers."""
+        self.retention.tick(self._blocked)
 
     def keeps_waiting(self, watcher: Watcher) -> bool:
         """Whether a watcher is WAITING, and its sink has space. Without space it becomes unsynced."""
@@ -216,7 +244,7 @@ class WatchHub:
             self._make_synced(watcher)
         else:
             self._make_unsynced(watcher)
-            self._catch_up.is_cut_short = True
+            self._catch_up.is_cut_short = self._has_backlog = True
         return is_taken
 
     @property
@@ -227,13 +255,15 @@ class WatchHub:
     def sync_step(self) -> bool:
         """Send unsynced watchers a bounded batch; returns whether there is more to do at once."""
         chosen = self._choose()
+        lagging = self.retention.lagging
+        self._has_backlog = self._has_backlog and any(watcher in lagging for watcher in chosen)
         if chosen:
             store = self._store
             ready: list[Watcher] = []
             for watcher in chosen:
                 if watcher.stream.is_blocked:
                     continue
-                if watcher.min_revision < store.compact_revision:
+                if watcher.min_revision < store.compact_revision and not self.retention.retains(watcher):
                     self._end_compacted(watcher, store.compact_revision)
                 elif watcher.min_revision > store.current_revision:
                     self._make_synced(watcher)
@@ -242,7 +272,7 @@ class WatchHub:
                 else:
                     ready.append(watcher)
             self._catch_up.run(self, ready)
-        self.large_step()
+        self._step_large_revision()
         if not self.slow_count:
             self._last_large = None
         return self.wants_sync
@@ -291,7 +321,7 @@ class WatchHub:
         next_revision = self._store.current_revision + 1
         for watcher in self.synced.all():
             watcher.min_revision = max(watcher.min_revision, next_revision)
-            self.synced.remove(watcher)
+            self._fall_behind(watcher)
             self._make_unsynced(watcher)
         for job in self._large.values():
             for watcher in job.abandon():
@@ -311,6 +341,7 @@ class WatchHub:
     def drop(self, watcher: Watcher) -> None:
         """Remove a watcher, in whatever state."""
         stream = watcher.stream
+        self.retention.lagging.pop(watcher, None)
         if watcher.state == SYNCED:
             self.synced.remove(watcher)
         elif watcher.state == UNSYNCED:
@@ -330,24 +361,25 @@ class WatchHub:
         if stream.is_blocked:
             self._unblock(stream)
 
-    def caught_up(self, watcher: Watcher, events: list[Event], min_revision: int) -> bool:
+    def caught_up(self, watcher: Watcher, batch: WatchBatch, size: int, min_revision: int) -> bool:
         """Send an unsynced watcher its missed events before `min_revision`, or as many as it has space for.
 
-        Returns False if its sink is full.
+        `size` is at least that of their KeyValues. Returns False if its sink is full.
         """
+        events = batch.events
         current = self._store.current_revision
         if events:
             capacity = watcher.stream.room()
             if capacity <= 0:
                 self._block(watcher.stream)
                 return False
-            taken = _fitting(events, capacity)
+            taken = len(events) if size <= capacity else _fitting(events, capacity)
             if taken < len(events):
                 min_revision = events[taken].mod_revision
                 events = events[:taken]
+                batch = WatchBatch(current, events)
         watcher.min_revision = min_revision
         if events:
-            batch = WatchBatch(current, events)
             if not watcher.stream.sink(watcher.id, batch):
                 self._leave_unsynced(watcher)
                 self._hold(watcher, batch)
@@ -361,18 +393,19 @@ class WatchHub:
         stream = watcher.stream
         if stream.is_blocked:
             watcher.min_revision = revision
-            self.synced.remove(watcher)
+            self._fall_behind(watcher)
             self._make_unsynced(watcher)
             return
         watcher.min_revision = revision + 1
         if stream.sink(watcher.id, batch):
             self.event_count += len(batch.events)
         else:
-            self.synced.remove(watcher)
+            self._fall_behind(watcher)
             self._hold(watcher, batch)
 
     def _end_compacted(self, watcher: Watcher, compact_revision: int) -> None:
         stream = watcher.stream
+        self.retention.lagging.pop(watcher, None)
         batch = WatchBatch(0, [], compact_revision)
         if stream.sink(watcher.id, batch):
             stream.forget(watcher)
@@ -404,6 +437,7 @@ class WatchHub:
             self.held_bytes -= _size(stream.held[1])
             stream.held = None
         stream.is_blocked = False
+        stream.idle_ticks = 0
         del self._blocked[stream]
         if stream.unsynced:
             self._behind[stream] = None
@@ -413,6 +447,11 @@ class WatchHub:
             self._leave_unsynced(watcher)
         watcher.state = SYNCED
         self.synced.add(watcher)
+        self.retention.lagging.pop(watcher, None)
+
+    def _fall_behind(self, watcher: Watcher) -> None:
+        self.synced.remove(watcher)
+        self.retention.lagging[watcher] = None
 
     def _make_unsynced(self, watcher: Watcher) -> None:
         stream = watcher.stream

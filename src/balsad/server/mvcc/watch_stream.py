@@ -47,22 +47,36 @@ class WatchStream:
         "_next_id",
         "compacted_ids",
         "held",
+        "idle_ticks",
         "is_blocked",
         "is_offering",
+        "last_unread_bytes",
         "room",
         "sink",
         "takes_encoded",
+        "unread",
         "unsynced",
         "watchers",
     )
 
-    def __init__(self, hub: WatchHub, sink: Sink, room: FreeBytes, takes_encoded: bool = False) -> None:
+    def __init__(
+        self,
+        hub: WatchHub,
+        sink: Sink,
+        room: FreeBytes,
+        takes_encoded: bool = False,
+        unread: Callable[[], int] | None = None,
+    ) -> None:
         self.takes_encoded = takes_encoded
         self._hub = hub
         self._next_id = 0
         self._closed = False
         self.sink = sink
         self.room = room
+        # By these `watch_retention` tells a client that reads from one that has stalled.
+        self.unread = unread
+        self.last_unread_bytes = 0
+        self.idle_ticks = 0
         self.watchers: dict[int, Watcher] = {}
         # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
         self.compacted_ids: set[int] = set()
@@ -149,6 +163,7 @@ class WatchStream:
             # The sink refers to its stream, and the held batch to a watcher: reference cycles.
             self.sink = _discard
             self.room = _no_room
+            self.unread = None
             self.held = None
 
     def forget(self, watcher: Watcher) -> None:

@@ -55,6 +55,11 @@ class Watcher:
         self.wants_previous = wants_previous
         self.state = UNSYNCED
 
+    @property
+    def options(self) -> int:
+        """Equal for watchers that get the same events from the same changes."""
+        return self.no_put + 2 * self.no_delete + 4 * self.wants_previous
+
     def covers(self, key: bytes) -> bool:
         end = self.end
         if not end:

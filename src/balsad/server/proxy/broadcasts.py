@@ -163,14 +163,14 @@ class Broadcast:
         for watcher in list(self.receivers):
             if watcher.next_revision > last:
                 continue
-            if watcher.outlet.is_full():
-                self._ranges.remove(watcher)
-                watcher.outlet.park(watcher)
-                continue
             if watcher.takes_all and watcher.next_revision <= first:
                 rest = shared.for_all(prev_kv=watcher.wants_prev_kv)
             else:
                 rest = _events(_chosen(shared.events, watcher), prev_kv=watcher.wants_prev_kv)
+            if rest and not watcher.outlet.admit(len(rest)):
+                self._ranges.remove(watcher)
+                watcher.outlet.park(watcher)
+                continue
             watcher.next_revision = last + 1
             if rest:
                 watcher.tell(shared.header, rest)

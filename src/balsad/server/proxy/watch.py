@@ -62,6 +62,7 @@ class WatchStream:
         self._pending: deque[_Pending] = deque()
         self._questions: dict[_Pending, Exchange] = {}
         self._parked: dict[Watcher, None] = {}
+        self._extra_bytes = 0
         self._is_over = False
         self._progress_retry: asyncio.TimerHandle | None = None
         call.on_writable = self._on_writable
@@ -201,6 +202,18 @@ class WatchStream:
     def is_full(self) -> bool:
         """Whether the client is too far behind to be sent more events."""
         return not self._call.has_room(PAUSE_BYTES)
+
+    def admit(self, size: int) -> bool:
+        """Account for events of this size; False if their watcher must be parked.
+
+        One large message fills the stream however fast the client reads, and a compaction would cancel a parked
+        watcher. So as many bytes again, up to PAUSE_BYTES, may follow the message that filled it.
+        """
+        if not self.is_full():
+            self._extra_bytes = min(size, PAUSE_BYTES)
+            return True
+        self._extra_bytes -= size
+        return self._extra_bytes >= 0
 
     def send(self, message: bytes) -> None:
         self._call.send(message)

@@ -14,6 +14,7 @@ import socket
 import time
 from base64 import b64decode
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,7 @@ from balsad.server.proto import rpc_pb2 as rpc
 from tests.integration.server.transport.test_interop_attacks import HELLO, dial, opened, resident_mb
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.fakes.wire import DATA, frame, message
+from tests.kit.processes.proxies import start_proxy
 from tests.kit.processes.servers import Member, program, start, subjects
 
 pytestmark = [pytest.mark.real]
@@ -171,6 +173,37 @@ def test_stalled_http_watchers_use_bounded_memory(
         assert name == "real" or growth_mb < GRACE_MB
         for lines in (*stalled, reader):
             lines.close()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("route", ["direct", "proxy"])
+def test_a_compaction_spares_a_reading_watcher_and_ends_despite_a_stalled_one(tmp_path: Path, route: str) -> None:
+    """The previous values of the delete fill both streams."""
+    create = rpc.WatchCreateRequest(key=b"k", range_end=b"l", prev_kv=True, fragment=True, start_revision=PUTS + 2)
+    request = frame(DATA, 0, 1, message(rpc.WatchRequest(create_request=create).SerializeToString()))
+    with start(program("balsad"), tmp_path / "data") as member, ExitStack() as held:
+        address = member.address
+        if route == "proxy":
+            address = held.enter_context(start_proxy(program("balsad"), tmp_path, address)).address
+        held.enter_context(dial(member, HELLO + opened("Watch/Watch") + request))
+        client = held.enter_context(connect(member.address))
+        reader = held.enter_context(connect(address)).watch(create)
+        assert reader.next().created
+        for number in range(PUTS):
+            client.put(b"k%d" % number, value(number))
+
+        def read() -> int:
+            count = 0
+            while count < PUTS + 3 and not (response := reader.next()).canceled:
+                count += len(response.events)
+            return count
+
+        received = held.enter_context(ThreadPoolExecutor(1)).submit(read)
+        assert member.http("POST", "/v3/kv/deleterange", b'{"key": "aw==", "range_end": "bA=="}')[0] == 200
+        for _ in range(3):
+            client.put(b"k", b"later")
+        assert member.http("POST", "/v3/kv/compaction", b'{"revision": %d, "physical": true}' % (PUTS + 5))[0] == 200
+        assert received.result() == PUTS + 3
 
 
 PAST = 150

@@ -4,6 +4,7 @@ import pytest
 
 from balsad.base.wire import bytes_field
 from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.watch_retention import STALL_TICKS, WAIT_TICKS_MAX
 from balsad.server.proto import rpc_pb2
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
@@ -19,11 +20,15 @@ class Reader:
     def __init__(self, store, key=b"k", end=b"l", start=0, wants_previous=True, **filters):
         self.store, self.wants_previous = store, wants_previous
         self.responses, self.bodies, self.is_full = [], [], False
-        self.stream = store.watchers.open(self.take, lambda: 0 if self.is_full else 1 << 20, takes_encoded=True)
+        self.unread_bytes, self.is_canceled = 1 << 20, False
+        self.stream = store.watchers.open(
+            self.take, lambda: 0 if self.is_full else 1 << 20, takes_encoded=True, unread=lambda: self.unread_bytes
+        )
         self.stream.watch(key, end, start, wants_previous=wants_previous, **filters)
 
     def take(self, _watch_id, batch):
         if not self.is_full:
+            self.is_canceled = bool(batch.compact_revision)
             events = [
                 event.encoded_with_prev(self.store) if self.wants_previous else event.encoded for event in batch.events
             ]
@@ -100,16 +105,73 @@ def test_large_previous_values_make_a_revision_large():
     assert reader.sizes == [KEYS]
 
 
-def test_a_compaction_waits_for_the_events_and_their_previous_values():
+def write_and_compact(store):
+    for value in (b"1", b"2", b"3"):
+        put(store, b"k", value)
+        put(store, b"x", value)
+    return store.compact(store.current_revision)
+
+
+def finishes(job):
+    return any(job.step() for _ in range(100))
+
+
+@pytest.mark.parametrize("events_at_once", [50, 1000])
+@pytest.mark.parametrize("full_ticks", [0, 3 * STALL_TICKS])
+def test_a_compaction_waits_for_the_events_and_their_previous_values(events_at_once, full_ticks):
+    store = filled(events_at_once)
+    reader = Reader(store)
+    reader.is_full = full_ticks > 0
+    delete_all(store)
+    job = write_and_compact(store)
+    newcomer = Reader(store, start=DELETED_AT)
+    for _ in range(full_ticks):
+        reader.unread_bytes -= 1
+        store.watchers.tick()
+        assert not finishes(job)
+    reader.is_full = False
+    reader.stream.resume()
+    assert finishes(job)
+    settle(store)
+    previous = [event.prev_kv.value for events in reader.responses for event in events]
+    assert previous == [b"v"] * KEYS + [b"", b"1", b"2"]
+    assert (reader.is_canceled, newcomer.is_canceled) == (False, True)
+
+
+@pytest.mark.parametrize(("read_bytes", "ticks"), [(0, STALL_TICKS + 1), (1, WAIT_TICKS_MAX)])
+def test_a_compaction_gives_up_on_a_client_that_stalls_or_trickles(read_bytes, ticks):
     store = filled()
     reader = Reader(store)
+    reader.is_full = True
     delete_all(store)
-    put(store, b"x", b"v")
-    job = store.compact(store.current_revision)
-    while not job.step():
-        pass
+    job = write_and_compact(store)
+    assert not finishes(job)
+    for _ in range(ticks):
+        reader.unread_bytes -= read_bytes
+        store.watchers.tick()
+    assert finishes(job)
+    reader.is_full = False
     settle(store)
-    assert reader.sizes == [KEYS] and {event.prev_kv.value for event in reader.responses[0]} == {b"v"}
+    assert reader.is_canceled and not store.watchers.retention.lagging
+
+
+def test_many_watchers_do_not_make_a_small_revision_large():
+    store = filled(1000)
+    readers = [Reader(store, b"k000", b"k020") for _ in range(2000)]
+    delete_all(store)
+    assert all(reader.sizes == [20] for reader in readers)
+
+
+def test_equal_watchers_share_the_backlog_of_a_large_revision_and_get_it_without_a_pause():
+    store, batches = filled(), []
+    for _ in range(3):
+        store.watchers.open(lambda _id, batch: batches.append(batch) is None).watch(b"k", b"l", 0)
+    delete_all(store)
+    put(store, b"k", b"later")
+    while store.watchers.wants_large_step:
+        store.watchers.large_step()
+    assert store.watchers.slow_count == 0
+    assert batches[3] is batches[4] is batches[5]
 
 
 @pytest.mark.parametrize("steps", [0, 2])

@@ -406,8 +406,8 @@ def test_a_sync_pass_is_bounded_by_the_total_of_events_sent(store: Store, inbox:
     count, watches = 1000, 60
     for _ in range(count):
         put(store, b"a")
-    for _ in range(watches):
-        inbox.stream.watch(b"a", end, 1)
+    for number in range(watches):
+        inbox.stream.watch(b"a", end * (number + 1), 1)
 
     events_per_pass: list[int] = []
     while store.watchers.wants_sync:
@@ -418,6 +418,19 @@ def test_a_sync_pass_is_bounded_by_the_total_of_events_sent(store: Store, inbox:
 
     assert sum(events_per_pass) == count * watches
     assert EVENTS_PER_PASS <= max(events_per_pass) <= EVENTS_PER_PASS * 5 // 4
+
+
+@pytest.mark.parametrize("value_size", [1, 5000])
+def test_a_sync_pass_for_equal_watchers_is_bounded_by_the_bytes_sent(
+    store: Store, inbox: Inbox, value_size: int
+) -> None:
+    for _ in range(500):
+        put(store, b"a", bytes(value_size))
+    for _ in range(500):
+        inbox.stream.watch(b"a", b"b", 1)
+
+    assert store.watchers.sync_step()
+    assert 0 < sum(len(batch.events) for _, batch in inbox.batches) * max(value_size, 128) < 48 << 20
 
 
 def test_sync_passes_serve_many_watchers_in_rotation(store: Store) -> None:

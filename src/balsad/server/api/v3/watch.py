@@ -112,7 +112,9 @@ class _WatchCall:
         self._header = api.parts.header
         self._store = api.parts.store
         self._call = call
-        self._stream = self._store.watchers.open(self._deliver, self._free_bytes, takes_encoded=True)
+        self._stream = self._store.watchers.open(
+            self._deliver, self._free_bytes, takes_encoded=True, unread=self._unread_bytes
+        )
         call.on_writable = self._resume
         self._options: dict[int, _WatchOptions] = {}
         self._progress_timer: asyncio.TimerHandle | None = None
@@ -263,6 +265,9 @@ class _WatchCall:
         """Bytes of past events that the connection can take now."""
         return self._call.room(QUEUED_BYTES_MAX)
 
+    def _unread_bytes(self) -> int:
+        return self._call.pending_bytes
+
     def _deliver(self, watch_id: int, batch: WatchBatch) -> bool:
         """Send a batch of events; False if the client does not read fast enough."""
         call = self._call
@@ -290,7 +295,7 @@ class _WatchCall:
             body = batch.encoded
             if not body:
                 body = batch.encoded = self._body(batch, options)
-        if options.fragment and len(batch.events) != 1:
+        if options.fragment and len(batch.events) != 1 and len(body) >= self._fragment_room(head + options.id_field):
             sizes = batch.sizes or [1 + len(uvarint(len(event))) + len(event) for event in self._events(batch, options)]
             self._send_fragments(head + options.id_field, body, sizes)
         elif len(body) > SHARED_MIN:
@@ -312,9 +317,12 @@ class _WatchCall:
             return [event.encoded_with_prev(self._store) for event in batch.events]
         return [event.encoded for event in batch.events]
 
+    def _fragment_room(self, head: bytes) -> int:
+        return self._api.parts.config.max_request_bytes - len(head) - len(_FRAGMENT)
+
     def _send_fragments(self, head: bytes, body: bytes, sizes: Sequence[int]) -> None:
         """Send the events in `body`, which have these sizes, in messages below the size limit of requests."""
-        room = self._api.parts.config.max_request_bytes - len(head) - len(_FRAGMENT)
+        room = self._fragment_room(head)
         view = memoryview(body)
         at = start = 0
         while at < len(sizes):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from balsad.server.mvcc.watch_retention import TICK_S
+
 if TYPE_CHECKING:
     from balsad.server.core.timers import Timers
     from balsad.server.mvcc import Store
@@ -32,6 +34,12 @@ class UnsyncedWatchers:
             self._timers.once("watch large", 0, self._large_step)
         if watchers.wants_retry:
             self._timers.once("watch retry", RETRY_S, self._retry)
+        if watchers.retention.lagging:
+            self._timers.once("watch tick", TICK_S, self._tick)
+
+    def _tick(self) -> None:
+        self._watchers.tick()
+        self.poll()
 
     def _sync(self) -> None:
         self._is_resting = True
