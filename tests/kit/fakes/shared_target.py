@@ -42,5 +42,5 @@ class SharedTarget:
         for name in names:
             self.files.pop(name, None)
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, *, is_new: bool = False) -> None:
         self._ask()

@@ -15,11 +15,12 @@ from typing import Any, BinaryIO, Final
 
 from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.ahead import in_order
+from balsad.balsadm.backup.damage import DamageRecords
 from balsad.balsadm.backup.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
 from balsad.balsadm.backup.metadata_cache import MetadataCache
 from balsad.balsadm.backup.packing import AGE, UnreadableError, unpack
 from balsad.balsadm.backup.snapshot_digest import SnapshotDigest
-from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.targets import BACKUP_NAME, Item, Target
 from balsad.balsadm.base.problem import USAGE, Problem
 
 VERIFIED_PREFIX: Final = "proof-"
@@ -32,7 +33,8 @@ INCOMPLETE_AGE: Final = timedelta(days=1)
 Failures = list[tuple[str, dict[str, Any]]]
 """Findings about a backup, each an ID with its fields."""
 MANIFESTS_AT_ONCE: Final = 16
-_NAME: Final = re.compile(r"\d{8}T\d{6}Z(-\d+)?")
+DAMAGED_BACKUP: Final = ("part-missing", "part-altered", "backup-altered")
+"""The problems of a read that show damage, as opposed to a failing target."""
 _OWN_FILE: Final = re.compile(r"part-\d+|contents|(proof|failure|changes)-[^/]+\.json")
 """Files that are removed with a backup. Other tools also name directories by the time; their files are retained."""
 
@@ -47,6 +49,8 @@ class Backup:
     files: tuple[str, ...] = field(default=(), repr=False)
     is_complete: bool = True
     """Whether the target lists all parts in their recorded sizes."""
+    damaged_files: tuple[str, ...] = ()
+    """Those of `files` that are known to be damaged."""
 
     @property
     def name(self) -> str:
@@ -55,7 +59,7 @@ class Backup:
     @property
     def state(self) -> str:
         """The result of the last restore test: "proven", "failed" or "unproven"."""
-        if self.manifest.source_fault:
+        if self.manifest.source_fault or any(file.startswith("part-") for file in self.damaged_files):
             return "failed"
         if not self.verdicts:
             return "unproven"
@@ -90,6 +94,7 @@ class Archive:
         self.target = target
         self.scope = scope
         self.metadata = MetadataCache(target)
+        self.damage = DamageRecords(target)
         self.notes: list[str] = []
         self.damaged: list[str] = []
         self.items: list[Item] = []
@@ -107,6 +112,7 @@ class Archive:
         """All files of the target. Raises Problem."""
         items = self.items = self.target.list()
         self.metadata.refresh(items)
+        self.damage.refresh(items)
         return items
 
     def read_backups(self, items: Iterable[Item]) -> list[Backup]:
@@ -138,7 +144,7 @@ class Archive:
         directories: dict[str, dict[str, int]] = {}
         for item in items:
             directory, _, name = item.name.partition("/")
-            if _NAME.fullmatch(directory) and name:
+            if BACKUP_NAME.fullmatch(directory) and name:
                 directories.setdefault(directory, {})[name] = item.size
         return directories
 
@@ -151,6 +157,7 @@ class Archive:
         except AlteredManifestError:
             if name not in self.damaged:
                 self.damaged.append(name)
+            self.damage.add(f"{name}/{manifests.FILE_NAME}")
             return None
         except ForeignManifestError as error:
             if (note := f"{name}/{manifests.FILE_NAME}: {error}") not in self.notes:
@@ -160,7 +167,9 @@ class Archive:
         sizes = {f"{name}/{file}": size for file, size in files.items()}
         # A listing is not atomic, so a missing part is confirmed by a second one.
         is_complete = _has_all_parts(manifest, sizes) or self.is_stored(manifest)
-        return Backup(manifest, tuple(verdicts), tuple(sorted(files)), is_complete)
+        self.damage.discard(f"{name}/{manifests.FILE_NAME}")
+        damaged = tuple(file for file in files if f"{name}/{file}" in self.damage.files)
+        return Backup(manifest, tuple(verdicts), tuple(sorted(files)), is_complete, damaged)
 
     # ---- reading
 
@@ -179,7 +188,7 @@ class Archive:
             raise Problem("no-identity", code=USAGE, name=backup.name, recipients=keys)
 
         def fetch(number: int) -> bytes:
-            return self._part(manifest, number, identities, unpacked=is_open)
+            return self._part(backup, number, identities, unpacked=is_open)
 
         whole = SnapshotDigest()
         for number, piece in enumerate(in_order(fetch, range(1, len(manifest.parts) + 1))):
@@ -189,13 +198,14 @@ class Archive:
                 out.write(piece)
             progress(min(manifest.piece, manifest.file.size - number * manifest.piece))
         if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
+            self._record_damage(backup, part_name(backup.name, 1))
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
 
     def check_parts(self, backup: Backup, progress: Callable[[int], object]) -> None:
         """Check a backup's parts as they are stored, which needs no key and no decompression. Raises Problem."""
 
         def check(number: int) -> int:
-            return len(self._checked(part_name(backup.name, number), backup.manifest.parts[number - 1].sha256))
+            return len(self._checked(backup, part_name(backup.name, number), backup.manifest.parts[number - 1].sha256))
 
         for size in in_order(check, range(1, len(backup.manifest.parts) + 1)):
             progress(size)
@@ -204,20 +214,27 @@ class Archive:
         """Check a backup's table of contents against its checksum. Raises Problem."""
         recorded = backup.manifest.contents
         if recorded is not None:
-            self._checked(f"{backup.name}/{CONTENTS}", recorded.sha256)
+            self._checked(backup, f"{backup.name}/{CONTENTS}", recorded.sha256)
 
-    def _checked(self, name: str, sha256: str) -> bytes:
-        """Read a file and compare its checksum. Raises Problem."""
-        data = self.target.get(name)
-        if data is None:
-            raise Problem("part-missing", part=name, url=self.target.url)
-        if hashlib.sha256(data).hexdigest() != sha256:
-            raise Problem("part-altered", part=name, url=self.target.url)
-        return data
+    def _checked(self, backup: Backup, name: str, sha256: str) -> bytes:
+        """Read a file, compare its checksum, and record the result. Raises Problem."""
+        for _ in range(2):  # A faulty transfer is not damage.
+            data = self.target.get(name)
+            if data is None:
+                raise Problem("part-missing", part=name, url=self.target.url)
+            if hashlib.sha256(data).hexdigest() == sha256:
+                self.damage.discard(name)
+                return data
+        self._record_damage(backup, name)
+        raise Problem("part-altered", part=name, url=self.target.url)
 
-    def _part(self, manifest: Manifest, number: int, identities: Sequence[Any], *, unpacked: bool) -> bytes:
-        name = part_name(manifest.name, number)
-        data = self._checked(name, manifest.parts[number - 1].sha256)
+    def _record_damage(self, backup: Backup, name: str) -> None:
+        if backup.files:  # Otherwise it is still being taken, and gets a verdict.
+            self.damage.add(name)
+
+    def _part(self, backup: Backup, number: int, identities: Sequence[Any], *, unpacked: bool) -> bytes:
+        manifest, name = backup.manifest, part_name(backup.name, number)
+        data = self._checked(backup, name, manifest.parts[number - 1].sha256)
         if not unpacked:
             return b""
         try:
@@ -267,6 +284,7 @@ class Archive:
     def remove_incomplete(self, now: datetime) -> int:
         """Remove old claims, and the files of runs that never wrote a manifest. Returns the number of such runs."""
         items = self.items or self.target.list()
+        self._discard_stale_damage(items)
         count = 0
         for name, files in self._directories(items).items():
             is_own = all(_OWN_FILE.fullmatch(file) for file in files)
@@ -280,6 +298,12 @@ class Archive:
             [claim for claim in claims if _is_before(before, claim.rpartition("/")[2][:13], "%Y%m%dT%H%M")]
         )
         return count
+
+    def _discard_stale_damage(self, items: Iterable[Item]) -> None:
+        """Remove the records of files that have expired."""
+        if not self.skipped:
+            for file in self.damage.files - {item.name for item in items}:
+                self.damage.discard(file)
 
 
 def _verdict_order(file: str) -> tuple[str, bool]:

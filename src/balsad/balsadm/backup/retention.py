@@ -141,9 +141,10 @@ def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms:
     source = None if current.bases else restored_point(history, current)
     if stored.is_directory_shared or (source is not None and source.stored is stored):
         return []
+    segments = stored.listed_segments
     if stored.backups or stored is history.current:
-        return expired(stored.bases, stored.segments, before_ms)
-    return list(stored.segments) if all(segment.time_ms < before_ms for segment in stored.segments) else []
+        return expired(stored.bases, segments, before_ms)
+    return list(segments) if all(segment.time_ms < before_ms for segment in segments) else []
 
 
 def _expired_records(stored: StoredTimeline, before_ms: int) -> list[Record]:

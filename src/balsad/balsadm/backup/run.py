@@ -47,6 +47,15 @@ _MIB: Final = 1 << 20
 PARTS_WANTED: Final = 64
 RESUME_S: Final = 3600
 """An interrupted backup that is older than this is not resumed."""
+_ALWAYS_VOTED_BYTES: Final = 256 * _MIB
+"""A hash reads the whole database. For a larger one, the leader is asked only if two members disagree."""
+
+
+class _OutvotedError(Exception):
+    """The snapshot came from a corrupt member, and was discarded."""
+
+    def __init__(self, backup: str) -> None:
+        self.backup = backup
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -131,6 +140,9 @@ def ensure_backup(
     while True:
         try:
             outcome = attempt(options)
+        except _OutvotedError as error:
+            options = replace(options, abandoned=error.backup)
+            continue
         except Problem as problem:
             if problem.id != "runs-here":
                 raise
@@ -178,7 +190,7 @@ class BackupRun:
     def run(self) -> BackupOutcome:
         """Raises Problem, RequestError; what was sent by then is used by the next run."""
         outcome, target = self._outcome, self._archive.target
-        target.check(is_new=self._spool.is_new, was_used=self._spool.was_used)
+        target.check(is_new=self._spool.is_new)
         with self._spool as spool:
             spool.clear_others()
             placement = Placement(self._archive, self._cluster, self._options.identities)
@@ -316,6 +328,7 @@ class BackupRun:
             self._spool.clear()
             raise Problem("does-not-restore", member=draft.member.name, reason=NO_CHECKSUM) from problem
         if outcome.verdict is not None:
+            self._consult_majority(manifest, outcome.verdict)
             contents = self._put_contents(manifest.name, outcome.verdict.contents)
             manifest = replace(manifest, hash=outcome.verdict.hash, keys=outcome.verdict.keys, contents=contents)
         how = "read back" if self._is_readable else "before packing"
@@ -410,6 +423,24 @@ class BackupRun:
         self._archive.write(f"{backup}/{CONTENTS}", data)
         return _size_and_hash(data)
 
+    def _consult_majority(self, manifest: Manifest, verdict: DrillResult) -> None:
+        """Find out which member is corrupt. Raises _OutvotedError if another one must supply the snapshot."""
+        member, live = manifest.member.name, self._outcome.live
+        if live is None or live.member == member:
+            return
+        if verdict.equals(live) is not False and manifest.file.size > _ALWAYS_VOTED_BYTES:
+            return
+        # The snapshot does not vote for a member that it would accuse: it may have been damaged on this machine.
+        known = [live, replace(live, member=member)] if verdict.equals(live) else [live]
+        majority = self._source.vote(known, manifest.revision)
+        if member in self._source.outvoted and not self._options.member:
+            self._spool.clear()
+            with suppress(Problem):  # Parts without a manifest are no backup.
+                self._archive.target.delete([item.name for item in self._archive.target.list(f"{manifest.name}/part-")])
+            raise _OutvotedError(manifest.name)
+        comparable = (other for other in majority if other.member != member and other.compacted == live.compacted)
+        self._outcome.live = next(comparable, live)
+
     def _check_member(self, manifest: Manifest) -> None:
         """Add the failures that are the fault of the member that supplied the snapshot."""
         outcome, verdict, live = self._outcome, self._outcome.verdict, self._outcome.live
@@ -431,7 +462,9 @@ class BackupRun:
             backup for backup in expired_backups(history, self._options.keep, now) if backup.name != manifest.name
         ]
         try:
-            removed, outcome.unreadable = remove_expired_backups(archive, history, expired, now, manifest.name)
+            removed, outcome.unreadable = remove_expired_backups(
+                archive, history, expired, self._options.identities, manifest.name
+            )
             outcome.removed = [backup.name for backup in removed]
             archive.remove_incomplete(now)
         except Problem as problem:

@@ -6,20 +6,23 @@ is read from one target to write the other, so each works while the other is los
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive, Scope
 from balsad.balsadm.backup.packing import make_packer, read_identity
 from balsad.balsadm.backup.retention import Keep
+from balsad.balsadm.backup.spool import Spool
 from balsad.balsadm.backup.target_options import parse_options, with_options
-from balsad.balsadm.backup.targets import Target, is_same_target, normalize_url, open_target
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.backup.targets import MountedTarget, Target, is_same_target, normalize_url, open_target
+from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.session import ClusterSession
@@ -121,6 +124,10 @@ class BackupSettings:
         shared = {name: value for name, value in self.overrides.items() if name not in (OPTIONS, *KEEP_FLAGS)}
         return replace(self, overrides={**shared, "target": self.copy_url})
 
+    def without_copy(self) -> BackupSettings:
+        """The settings with the selected target as the only one."""
+        return replace(self, overrides={**self.overrides, "target": self.text("target")}) if self.copy_url else self
+
     def each_target(self) -> list[BackupSettings]:
         return [self, *filter(None, [self.for_copy()])]
 
@@ -154,7 +161,22 @@ class BackupSettings:
     def target(self, *, patient: bool = True) -> Target:
         """The configured target, or a directory of this machine."""
         url = self.text("target") or state_dir(os.environ, "backups", self.session.connection.name or "default")
-        return open_target(url, self.access_to(url, self.table), os.environ, patient=patient)
+        target = open_target(url, self.access_to(url, self.table), os.environ, patient=patient)
+        if isinstance(target, MountedTarget):
+            target.was_used = partial(self._was_used, target.url)
+        return target
+
+    def _was_used(self, url: str) -> bool:
+        """Whether this machine has seen the cluster's backups in a target."""
+        with ignored("no-state-dir"):
+            return self.spool(url).was_used
+        return False
+
+    def spool(self, url: str) -> Spool:
+        """Each pair of cluster and target has its own spool."""
+        directory = self.table.get("spool") or state_dir(os.environ, "spool")
+        name = hashlib.sha256(f"{self.session.connection.title}\0{url}".encode()).hexdigest()[:16]
+        return Spool(os.path.join(directory, name))
 
     def archive(self, *, patient: bool = True) -> Archive:
         return Archive(self.target(patient=patient))

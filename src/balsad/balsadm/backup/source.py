@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
@@ -18,9 +18,9 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import (
     MemberStatus,
     alarms,
-    call_endpoint,
     foreign_member_error,
     probe_cluster,
+    run_concurrently,
     single_endpoint,
 )
 from balsad.client.client import Client
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
 
 _BLOCK_BYTES: Final = 1 << 20
 _CATCH_UP_S: Final = 2.0
+_VOTERS_MIN: Final = 3
+"""Fewer members cannot outvote one."""
 _PAUSE_S: Final = 0.1
 _HASH_S: Final = 120.0
 _HASH_BYTES_PER_S: Final = 20 << 20
@@ -48,6 +50,15 @@ class LiveHash:
     compacted: int
 
 
+def majority_of(hashes: Sequence[LiveHash], voters: int) -> list[LiveHash]:
+    """The equal hashes of more than half of the voting members; empty if there are none."""
+    for candidate in hashes:
+        equal = [own for own in hashes if (own.hash, own.compacted) == (candidate.hash, candidate.compacted)]
+        if 2 * len(equal) > voters:
+            return equal
+    return []
+
+
 class Source:
     """A cluster that is backed up. All calls raise Problem, or RequestError for what etcd itself refuses."""
 
@@ -60,12 +71,15 @@ class Source:
         self._alarms: dict[int, str] = {}
         self.newest = 0
         """The highest revision that any member had when one was chosen."""
+        self.outvoted: set[str] = set()
+        """The members whose data differs from that of the majority."""
 
     def choose(self, wanted: str = "") -> MemberStatus:
         """The member `wanted`, else a follower that is not behind: the leader is busier."""
         self._seen = self._loop.run(probe_cluster(self._client, self._timeout_s))
         self._alarms = self._loop.run(alarms(self._client))
-        reachable = [member for member in self._seen if member.is_alive]
+        self._outvote_by_revision()
+        reachable = [member for member in self._seen if member.is_alive and member.name not in self.outvoted]
         self.newest = max((member.revision for member in reachable), default=0)
         if wanted:
             named = [
@@ -85,6 +99,25 @@ class Source:
             raise Problem("nobody-answers", reason=self._seen[0].error if self._seen else "-")
         self._loop.run(self._catch_up(chosen))
         return chosen
+
+    @property
+    def _voters(self) -> list[MemberStatus]:
+        """Those that respond, and have not been outvoted."""
+        return [own for own in self._seen if own.is_alive and own.role != "learner" and own.name not in self.outvoted]
+
+    @property
+    def _voter_count(self) -> int:
+        return sum(not own.member.isLearner for own in self._seen)
+
+    def _outvote_by_revision(self) -> None:
+        """A member is corrupt if it had a revision that the majority lacks even after a later linearizable read."""
+        voters = self._voters
+        if len(voters) < _VOTERS_MIN or len({voter.revision for voter in voters}) == 1:
+            return
+        positions = list(filter(None, self._loop.run(run_concurrently(self._client, map(self._position_of, voters)))))
+        for voter in voters:
+            if 2 * sum(position.revision < voter.revision for position in positions) > self._voter_count:
+                self.outvoted.add(voter.name)
 
     def _rank(self, member: MemberStatus) -> tuple[bool, bool, bool, int]:
         is_corrupt = self._alarms.get(member.member.ID) == "CORRUPT"
@@ -118,17 +151,16 @@ class Source:
 
     def position(self) -> Position | None:
         """None without a quorum."""
-        voters = [
-            member
-            for member in self._seen
-            if member.is_alive and member.role != "learner" and member.status and member.status.leader
-        ]
-        for voter in sorted(voters, key=lambda member: member.role != "leader"):
+        for voter in sorted(self._voters, key=lambda member: member.role != "leader"):
+            if position := self._loop.run(self._position_of(voter)):
+                return position
+        return None
+
+    async def _position_of(self, voter: MemberStatus) -> Position | None:
+        if voter.status and voter.status.leader:
             with suppress(RequestError):
-                read = call_endpoint(
-                    self._client, voter.endpoint, lambda member: read_log_position(member, self._timeout_s)
-                )
-                return self._loop.run(read)
+                async with single_endpoint(self._client, voter.endpoint) as client:
+                    return await read_log_position(client, self._timeout_s)
         return None
 
     def has_diverged(self, cluster_id: str, anchor: Anchor) -> bool:
@@ -186,17 +218,29 @@ class Source:
         """The hash of a member that is not `name`, a follower if there is one; of itself where it is alone."""
         if not self._seen:
             self._seen = self._loop.run(probe_cluster(self._client, self._timeout_s))
-        others = [member for member in self._seen if member.is_alive and member.role != "learner"]
-        others.sort(key=lambda member: (member.name == name, member.role == "leader"))
-        timeout_s = (
-            _HASH_S + max((member.status.dbSize for member in others if member.status), default=0) / _HASH_BYTES_PER_S
-        )
-        for other in others:
-            # the revision was compacted meanwhile, the member has not reached it, or the member is down
-            with suppress(RequestError):
-                request = call_endpoint(
-                    self._client, other.endpoint, lambda client: client.maintenance.hash_kv(revision, timeout=timeout_s)
-                )
-                live = self._loop.run(request)
-                return LiveHash(other.name, live.hash, live.compact_revision)
+        for other in sorted(self._voters, key=lambda member: (member.name == name, member.role == "leader")):
+            if live := self._loop.run(self._hash_of(other, revision)):
+                return live
+        return None
+
+    def vote(self, known: Sequence[LiveHash], revision: int) -> list[LiveHash]:
+        """Ask the members whose hash is not `known`, and update `outvoted`. Returns the hashes of the majority."""
+        if len(self._voters) < _VOTERS_MIN:
+            return []
+        names = {live.member for live in known}
+        requests = [self._hash_of(voter, revision) for voter in self._voters if voter.name not in names]
+        hashes = [*known, *filter(None, self._loop.run(run_concurrently(self._client, requests)))]
+        majority = majority_of(hashes, self._voter_count)
+        for live in hashes:
+            if majority and live.compacted == majority[0].compacted and live not in majority:
+                self.outvoted.add(live.member)
+        return majority
+
+    async def _hash_of(self, member: MemberStatus, revision: int) -> LiveHash | None:
+        """None if the revision was compacted meanwhile, the member has not reached it, or the member is down."""
+        timeout_s = _HASH_S + (member.status.dbSize if member.status else 0) / _HASH_BYTES_PER_S
+        with suppress(RequestError):
+            async with single_endpoint(self._client, member.endpoint) as client:
+                live = await client.maintenance.hash_kv(revision, timeout=timeout_s)
+            return LiveHash(member.name, live.hash, live.compact_revision)
         return None

@@ -50,6 +50,7 @@ class Spool:
 
     def mark_used(self) -> None:
         with contextlib.suppress(OSError):
+            os.makedirs(self.directory, mode=0o700, exist_ok=True)
             open(self._used, "w").close()
 
     @property

@@ -1,8 +1,7 @@
-"""This machine's state for a backup target: its spool, the checks before the first backup, and a full target."""
+"""This machine's state for a backup target: the checks before the first backup, and a full target."""
 
 from __future__ import annotations
 
-import hashlib
 import os
 import shutil
 from contextlib import suppress
@@ -14,17 +13,9 @@ from balsad.balsadm.backup.claims import Capabilities, probe_target
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.spool import Spool
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.output.printer import Output
 
 _FREE_BYTES_MIN: Final = 64 << 10
-
-
-def spool_of(settings: BackupSettings, archive: Archive) -> Spool:
-    """Each pair of cluster and target has its own spool. Raises Problem."""
-    directory = settings.table.get("spool") or state_dir(os.environ, "spool")
-    name = hashlib.sha256(f"{settings.session.connection.title}\0{archive.target.url}".encode()).hexdigest()[:16]
-    return Spool(os.path.join(directory, name))
 
 
 def check_new_target(output: Output, archive: Archive, spool: Spool) -> None:
@@ -58,11 +49,11 @@ def is_target_full(settings: BackupSettings, archive: Archive) -> bool:
         if os.path.isdir(archive.target.url) and shutil.disk_usage(archive.target.url).free < _FREE_BYTES_MIN:
             return True
     try:
-        return spool_of(settings, archive).is_target_full
+        return settings.spool(archive.target.url).is_target_full
     except Problem:
         return False  # Without a state directory, nothing on this machine has written a backup.
 
 
 def changes_directory(settings: BackupSettings, archive: Archive) -> str:
     """Where an archiver queues its segments. Raises Problem."""
-    return f"{spool_of(settings, archive).directory}-changes"
+    return f"{settings.spool(archive.target.url).directory}-changes"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
@@ -15,7 +15,6 @@ from balsad.balsadm.backup.drill import Drill, DrillResult
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem, os_errors_as
-from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.output.progress import stage
 
 SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
@@ -32,19 +31,6 @@ def fetch(
             archive.read(backup, identities, file, progress)
     except BaseException:
         Path(path).unlink(missing_ok=True)
-        raise
-
-
-@contextmanager
-def recording_damage(archive: Archive, backup: Backup, now: datetime) -> Iterator[None]:
-    """Record a wrong checksum as a failure. A listing cannot see it, so retention would prefer this backup."""
-    try:
-        yield
-    except Problem as problem:
-        if problem.id in ("part-altered", "backup-altered") and backup.state != "failed":
-            facts = {**problem.facts, "url": redact(archive.target.url)}
-            with suppress(Problem):  # On a read-only target, the damage is still the error to report.
-                archive.write_verdict(backup.name, FAILURE, {"how": "read back"}, [(problem.id, facts)], now)
         raise
 
 
@@ -66,7 +52,7 @@ def drill_backup(
     """
     manifest = backup.manifest
     path = os.path.join(scratch, "snapshot.db")
-    with stage("restore.progress", manifest.file.size) as advance, recording_damage(archive, backup, now):
+    with stage("restore.progress", manifest.file.size) as advance:
         fetch(archive, backup, identities, path, advance)
     recorded = verified_hash(archive, backup)
     with closing(Drill()) as drill:

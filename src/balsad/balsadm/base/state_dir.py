@@ -58,17 +58,19 @@ def new_dir(above: str, name: str) -> str:
     return path
 
 
-def state_dir(environ: Mapping[str, str], *below: str) -> str:
-    """BALSAD_STATE_DIR, /var/lib/balsad for root, else ~/.local/state/balsad; made with mode 0700. Raises Problem."""
+def state_root(environ: Mapping[str, str]) -> str:
+    """BALSAD_STATE_DIR, /var/lib/balsad for root, else ~/.local/state/balsad. It may not exist."""
     if own := environ.get("BALSAD_STATE_DIR"):
-        start = own
-    elif os.geteuid() == 0:
-        start = "/var/lib/balsad"
-    else:
-        start = os.path.join(
-            environ.get("XDG_STATE_HOME") or os.path.join(environ.get("HOME", "/"), ".local", "state"), "balsad"
-        )
-    path = os.path.join(start, *below)
+        return own
+    if os.geteuid() == 0:
+        return "/var/lib/balsad"
+    above = environ.get("XDG_STATE_HOME") or os.path.join(environ.get("HOME", "/"), ".local", "state")
+    return os.path.join(above, "balsad")
+
+
+def state_dir(environ: Mapping[str, str], *below: str) -> str:
+    """A directory below `state_root`, made with mode 0700. Raises Problem."""
+    path = os.path.join(state_root(environ), *below)
     with os_errors_as("no-state-dir", code=USAGE, path=path):
         os.makedirs(path, mode=0o700, exist_ok=True)
     return path

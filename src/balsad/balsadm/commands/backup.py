@@ -103,18 +103,23 @@ def _backup() -> list[Command]:
         ),
         Subcommand(
             "verify [BACKUP]",
-            "backup.backups:verify",
+            "backup.verify:verify",
+            switch("all"),
             *verify,
             changes=True,
-            result={
-                "name": str,
-                "drilled": bool,
-                "parts": int,
-                "keys": int,
-                "changes": int,
-                "revision": int,
-                "backup": str,
-            },
+            result=_with_copy(
+                {
+                    "name": str,
+                    "drilled": bool,
+                    "parts": int,
+                    "keys": int,
+                    "changes": int,
+                    "revision": int,
+                    "backup": str,
+                    "target": str,
+                    "timelines": [TIMELINE],
+                }
+            ),
         ),
         Subcommand(
             "schedule",

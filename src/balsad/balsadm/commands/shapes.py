@@ -144,7 +144,11 @@ POINT: Final = {
         "revision": Maybe(int),
         **dict.fromkeys(("backup", "time", "timeline"), Maybe(str)),
     },
-    "delivered": {"revision": int, "evidence": str, **dict.fromkeys(("backup", "time", "timeline"), Maybe(str))},
+    "delivered": {
+        "revision": int,
+        "evidence": str,
+        **dict.fromkeys(("backup", "time", "timeline", "target"), Maybe(str)),
+    },
 }
 LOST_WRITES: Final = {
     "state": str,

@@ -210,7 +210,12 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     try:
         health = backup_health(sources.backups, revision, archive)
     except Problem as problem:
-        gatherer.unread("backups", archive.target.url, sources.output.text.reason(problem.id, problem.facts))
+        url, reason = archive.target.url, sources.output.text.reason(problem.id, problem.facts)
+        gatherer.unread("backups", url, reason)
+        if problem.id == "target-empty":
+            remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
+            gone = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
+            gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, gone))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
     # An outdated policy is the same problem in both targets.
@@ -218,6 +223,11 @@ def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     of_copy = (finding for finding in gatherer.facts.backup_findings if finding.facts.get("cause") not in outdated)
     findings = (*(item for item in health.findings if not _is_settled(item, health, gatherer.facts)), *of_copy)
     gatherer.facts = replace(gatherer.facts, backup_findings=findings, backup_health=health)
+
+
+def _after_mounting(url: str) -> str:
+    """Unlike `backup check`, this command does not accept a bare mount point as a new target."""
+    return command_line("balsadm", "backup", "run", "--target", redact(url))
 
 
 def _is_settled(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
@@ -255,6 +265,8 @@ def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revisio
     remedy = command_line("balsadm", "backup", command, "--target", url)
     if cause in ("policy-outdated", "guard-keys-differ", "backups-of-other-cluster"):
         remedy = "balsadm protect"
+    elif cause == "target-empty":
+        remedy = _after_mounting(url)
     fields = {"url": url, "cause": cause, "reason": reason}
     finding = Finding(id="backup-copy-failing", remedy=remedy, facts=fields)
     return replace(facts, backup_findings=(*facts.backup_findings, finding))

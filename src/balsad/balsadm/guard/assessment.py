@@ -181,7 +181,7 @@ def _compaction_obstacles(context: Context, due: Decision) -> Iterator[str]:
         elif retention := server.auto_compaction_retention:
             yield context.text("guard.compacts-itself", member=name, value=retention)
     with closing(SilentContext(context)) as silent:
-        stored = stored_revision(silent.backups)
+        stored = stored_revision(silent.backups.without_copy())  # A compaction must not end its timeline.
     if stored < due.revision:
         yield context.text("guard.not-stored", stored=stored, revision=due.revision)
 

@@ -79,10 +79,6 @@ class Backups:
     def _archiver(self) -> Archiver | None:
         return self._continuous.archiver
 
-    @property
-    def has_verified_target(self) -> bool:
-        return self._archiver is not None
-
     def was_backing_up(self, at: float) -> bool:
         """Whether a full backup has been running at or since that time. A hung one stops counting after an hour."""
         return at < self._backing_up_until

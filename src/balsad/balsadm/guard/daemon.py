@@ -153,7 +153,7 @@ class Guard:
         with self._actions.result_lock:
             if self._actions.ended_count != ended_count:
                 return False  # an action ended during the check, and may have fixed what the check found
-            self._notifier.process(result, may_publish=self._backups.has_verified_target)
+            self._notifier.process(result)
         self._refresh_sheet()
         self._notifier.heartbeat(self._settings.heartbeat)
         self._save(result.now)

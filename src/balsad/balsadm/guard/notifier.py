@@ -60,8 +60,7 @@ class Notifier:
         channels, alert = self._channels, replace(alert, owner=self._guard)
         self._queue.add(self._messages([Notification(alert, name) for name in channels], channels))
 
-    def process(self, result: CheckResult, *, may_publish: bool) -> None:
-        """`may_publish`: the target has been verified, so it is not the empty mount point of a missing disk."""
+    def process(self, result: CheckResult) -> None:
         channels = self._channels
         self.tracker.set_channels([LOG, *channels])
         due = self.tracker.record_check(replace(result, found=[*result.found, *self._channel_alerts()]))
@@ -76,7 +75,7 @@ class Notifier:
         for item in due:
             self.tracker.delivered(item)
         claims = self._claims(channels)
-        if may_publish and (claims or self._has_claims):
+        if claims or self._has_claims:
             self._target_call(lambda: self._publish(claims), default=None)
 
     def _messages(self, notifications: Sequence[Notification], channels: Mapping[str, Channel]) -> list[QueuedMessage]:

@@ -14,16 +14,20 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Final
+from functools import partial
+from typing import Final, TypeVar
 
+from balsad.balsadm.backup.archive import LATEST, RESTORABLE
+from balsad.balsadm.backup.changes.chain import gaps
 from balsad.balsadm.backup.timelines.outcomes import (
     ExactPoint,
     Request,
 )
+from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, load_targets, newest_target
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
@@ -37,16 +41,22 @@ from balsad.balsadm.history.sources import (
     BackupSource,
     Sources,
     advising,
+    from_backups,
     names_source,
     report_log_beside,
+    request_for,
     snapshot_file,
 )
 from balsad.balsadm.history.state import Deletion, merge_deletions
+from balsad.balsadm.history.target_choice import report_target
 
+T = TypeVar("T")
 BACKUP: Final = "backup:"
 FILE: Final = "file:"
 LOOK_BACK_S: Final = 15.0
 """The time limit of a search for old versions of a key."""
+_LAG_MS_MAX: Final = 60_000
+"""A target that is less far behind the other one is still searched first."""
 _NO_LIVE_READ: Final = ("not-permitted", "user-wanted", "unreachable", "no-answer")
 
 
@@ -68,8 +78,7 @@ def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
     with advising(sources, when):
         if names_source(sources, when):
             name, revision = _split(when.removeprefix(BACKUP))
-            source, request = BackupSource.open(sources, name)
-            return _stored_state(files, source, replace(request, revision=revision))
+            return _backup_state(files, sources, name, revision)
         if when.isdecimal():
             return _at_revision(files, sources, int(when), about)
         return _at_time(files, sources, when, about)
@@ -78,16 +87,13 @@ def state_in(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
 def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes) -> State:
     """From the running cluster; a compacted revision comes from the backup target. Raises Problem."""
     if sources.backups.timeline:
-        source, request = BackupSource.open(sources)
-        return _stored_state(files, source, replace(request, revision=revision))
+        return _backup_state(files, sources, LATEST, revision)
     try:
         return sources.session.call(LiveState.at(sources.session.client, about, revision))
     except Problem as problem:
-        archived = continued_source(sources, needs_segments=False) if problem.id == "compacted" else None
-        if archived is None:
-            raise
-        with ignored("no-chain"):
-            return _stored_state(files, archived, Request(revision=revision))
+        if problem.id == "compacted" and (targets := _continued_targets(sources, needs_segments=False)):
+            with ignored("no-chain"):
+                return from_backups(sources, targets, Request(revision=revision), partial(_stored_state, files))
         raise
 
 
@@ -101,22 +107,28 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         with ignored(*_NO_LIVE_READ):
             session.call(session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s))
             readable_key = about or b"\0"
+    is_resolved = False
+
+    def read(source: BackupSource, own: Request) -> State:
+        nonlocal is_resolved
+        source.readable_key = readable_key
+        point, is_resolved = _resolve_time(source, own, at), True
+        sources.output.note("past.moment", time=_local(at), revision=point.revision)
+        if readable_key and point.stored is source.history.current and source.is_continued():
+            with ignored("compacted"):
+                record_delivery(sources.output, source.history, point)
+                return session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
+        return _stored_state(files, source, own)
+
     try:
-        source = replace(BackupSource.open(sources)[0], readable_key=readable_key)
-        point = _resolve_time(source, request, at)
+        return from_backups(sources, load_targets(sources.backups, scope=RESTORABLE), request, read)
     except Problem:
-        revision = _by_leases(sources, when, at, about) if readable_key else 0
+        revision = _by_leases(sources, when, at, about) if readable_key and not is_resolved else 0
         if not revision:
             raise
         sources.output.note("past.moment", time=_local(at), revision=revision)
         sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
         return session.call(LiveState.at(session.client, about, revision))
-    sources.output.note("past.moment", time=_local(at), revision=point.revision)
-    if readable_key and point.stored is source.history.current and source.is_continued():
-        with ignored("compacted"):
-            record_delivery(sources.output, point)
-            return session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
-    return _stored_state(files, source, request)
 
 
 def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
@@ -190,6 +202,12 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
 # ---- the backup target: exact times, and versions that etcd has compacted
 
 
+def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) -> State:
+    targets = load_targets(sources.backups, name, scope=RESTORABLE)
+    request = replace(request_for(sources, name), revision=revision, needs_users=False)
+    return from_backups(sources, targets, request, partial(_stored_state, files))
+
+
 def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> State:
     """A restore point is built in a scratch directory for as long as it is read. Raises Problem."""
     request = replace(request, needs_users=False)
@@ -198,60 +216,99 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     base = point.chain.base
     name = base.name if point.revision == base.revision else f"{base.name}@{point.revision}"
     source.sources.output.result["backup"] = name
-    record_delivery(source.sources.output, point)
+    record_delivery(source.sources.output, source.history, point)
     report_choice(source.sources.output, source.history, request, point)
     return files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
 
 
-def continued_source(sources: Sources, *, needs_segments: bool = True) -> BackupSource | None:
-    """The backups of the running cluster; None if it has diverged from them, or if the target is slow to respond."""
+def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:
+    """The targets that respond quickly, and from whose backups the running cluster has not diverged."""
     try:
-        source, _ = BackupSource.open(sources, patient=False)
-        if needs_segments and not any(stored.segments for stored in source.history.timelines):
-            return None
-        return source if source.is_continued() else None
+        targets = load_targets(sources.backups, scope=RESTORABLE, patient=False)
     except Problem:
         return None
+    continued = []
+    for target in targets.readable:
+        if not needs_segments or any(stored.listed_segments for stored in target.history.timelines):
+            with suppress(Problem):
+                continued += [target] if BackupSource.of(sources, target).is_continued() else []
+    return replace(targets, readable=continued) if continued else None
+
+
+def search_segments(sources: Sources, search: Callable[[BackupSource], T]) -> T | None:
+    """Search the running cluster's stored changes in the target that has most. None without any. Raises Problem."""
+    targets = _continued_targets(sources, needs_segments=True)
+    if targets is None:
+        return None
+    newest, problems = newest_target(targets.readable), dict(targets.problems)
+
+    def rank(target: TargetHistory) -> tuple[bool, int]:
+        lag_ms = newest.history.timelines[-1].last_time_ms - target.history.timelines[-1].last_time_ms
+        return target.is_behind(newest) and lag_ms > _LAG_MS_MAX, -_stored_revisions(target)
+
+    ordered = sorted(targets.readable, key=rank)
+    for target in ordered:
+        try:
+            result = search(BackupSource.of(sources, target))
+        except Problem as problem:
+            problems[target.url] = problem
+            continue
+        report_target(sources.backups, sources.output, target, problems)
+        for stored in target.history.branches()[-1]:
+            for segment in stored.damaged_segments:
+                sources.output.note("past.segment-damaged", first=segment.first, last=segment.last, url=target.url)
+        return result
+    raise problems[ordered[0].url]
+
+
+def _stored_revisions(target: TargetHistory) -> int:
+    """How many revisions of the current branch have a usable segment."""
+    segments = [segment for stored in target.history.branches()[-1] for segment in stored.usable_segments]
+    last = max((segment.last for segment in segments), default=0)
+    return last - sum(gap.last - gap.first + 1 for gap in gaps(segments, 1, last))
 
 
 def with_stored_deletions(sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int) -> list[Deletion]:
     """Add to the deletions in the running cluster their times, and those that only the segments still have."""
-    source, deletions = continued_source(sources), list(found)
-    if source is None:
-        return deletions
-    stored, deadline = source.history.branches()[-1][-1], time.monotonic() + LOOK_BACK_S
-    try:
+    deletions = list(found)
+    times: dict[int, int] = {}
+
+    def search(source: BackupSource) -> None:
+        stored, deadline = source.history.branches()[-1][-1], time.monotonic() + LOOK_BACK_S
         history = History(source.store_of(stored), stored.usable_segments)
         archived, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
         if ended_ms:
             sources.output.note("past.looked-back", time=time_text(ended_ms))
         others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
-        deletions = merge_deletions([*found, *others])[:limit]
-        times = history.times(deletion.first for deletion in deletions)
+        deletions[:] = merge_deletions([*found, *others])[:limit]
+        times.update(history.times(deletion.first for deletion in deletions))
+
+    try:
+        search_segments(sources, search)
     except Problem as problem:
         sources.output.note(f"problem.{problem.id}", **problem.facts)
-        return deletions
-    return [replace(deletion, time_ms=times.get(deletion.first, 0)) for deletion in deletions]
+    return [replace(deletion, time_ms=times.get(deletion.first, deletion.time_ms)) for deletion in deletions]
 
 
 def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision: int, limit: int) -> list[Version]:
     """Add to versions of a key of the running cluster their times, and older versions from the segments."""
-    source = continued_source(sources)
     versions = list(found)
-    if source is None:
-        return versions
-    deadline = time.monotonic() + LOOK_BACK_S
     times: dict[int, int] = {}
-    try:
+
+    def search(source: BackupSource) -> None:
+        deadline = time.monotonic() + LOOK_BACK_S
         for stored in reversed(source.history.branches()[-1]):
             history = History(source.store_of(stored), stored.usable_segments)
             if len(versions) < limit and time.monotonic() < deadline:
                 before = versions[-1].revision if versions else revision + 1
                 older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
-                versions += older.versions
+                versions.extend(older.versions)
                 if older.ended_ms:
                     sources.output.note("past.looked-back", time=time_text(older.ended_ms))
-            times |= history.times([version.revision for version in versions if version.revision not in times])
+            times.update(history.times([version.revision for version in versions if version.revision not in times]))
+
+    try:
+        search_segments(sources, search)
     except Problem as problem:
         sources.output.note(f"problem.{problem.id}", **problem.facts)
-    return [replace(version, time_ms=times.get(version.revision, 0)) for version in versions]
+    return [replace(version, time_ms=times.get(version.revision, version.time_ms)) for version in versions]

@@ -11,6 +11,7 @@ from balsad.balsadm.backup.timelines.outcomes import (
     ExactPoint,
     Request,
 )
+from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.output.printer import Output
 
@@ -30,11 +31,11 @@ def record_request(output: Output, request: Request) -> None:
     output.result["requested"] = {name: value for name, value in fields.items() if value}
 
 
-def record_delivery(output: Output, point: ExactPoint) -> None:
+def record_delivery(output: Output, history: ClusterHistory, point: ExactPoint) -> None:
     fields = {"timeline": point.stored.label, "revision": point.revision, "backup": point.chain.users_base.name}
     if point.time_ms:
         fields["time"] = time_text(point.time_ms, exact=True)
-    output.result["delivered"] = {**fields, "evidence": str(point.evidence)}
+    output.result["delivered"] = {**fields, "evidence": str(point.evidence), "target": redact(history.url)}
 
 
 def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
@@ -48,7 +49,7 @@ def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
 
 def report_point(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
     """Say what will be restored, and which stored changes come after it."""
-    record_delivery(output, point)
+    record_delivery(output, history, point)
     if len(history.timelines) > 1:
         is_current = point.stored is history.current
         output.note(

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import os
-import re
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, TypeVar
 
-from balsad.balsadm.backup.archive import LATEST, RESTORABLE, Archive, Scope
+from balsad.balsadm.backup.archive import DAMAGED_BACKUP, LATEST, RESTORABLE, Archive, Scope
 from balsad.balsadm.backup.changes.continuity import compare_cluster, has_diverged
 from balsad.balsadm.backup.changes.observing import read_auth
 from balsad.balsadm.backup.changes.segment import Moment, Segment
@@ -19,9 +18,11 @@ from balsad.balsadm.backup.changes.store import UNREADABLE, ChangeStore, Segment
 from balsad.balsadm.backup.changes.times import time_of_revision
 from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.targets import BACKUP_NAME
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.observations import Observation
 from balsad.balsadm.backup.timelines.outcomes import (
+    Evidence,
     ExactPoint,
     Refusal,
     Request,
@@ -29,10 +30,12 @@ from balsad.balsadm.backup.timelines.outcomes import (
     UnconfirmedTimeError,
 )
 from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.selection import find_backup, load_history
-from balsad.balsadm.backup.timelines.store import newest_anchor
+from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, load_history, load_targets
+from balsad.balsadm.backup.timelines.store import load_catalog, newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.connection import page_tls
@@ -42,12 +45,12 @@ from balsad.balsadm.history.file import db_path, reading
 from balsad.balsadm.history.reporting import describe_point, record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
+from balsad.balsadm.history.target_choice import from_best_target
 from balsad.balsadm.output.printer import Output
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
 
-_DAMAGED_BACKUP: Final = ("part-missing", "part-altered", "backup-altered")
-_BACKUP_NAME: Final = re.compile(r"\d{8}T\d{6}Z(-\d+)?")
+T = TypeVar("T")
 _RELOADS_MAX: Final = 3
 ARCHIVER_WAIT_S: Final = 20.0
 """How long a request for a time waits for an active archiver to store the changes around it."""
@@ -78,25 +81,18 @@ class _LiveCluster:
 
 @dataclass(slots=True)
 class BackupSource:
-    """The backups of one cluster, and the resolution of a request to a db file."""
+    """The backups of one cluster in one target, and the resolution of a request to a db file."""
 
     sources: Sources
     archive: Archive
     history: ClusterHistory
     readable_key: bytes = b""
     """A key that the command has read from the running cluster; empty if it has not."""
+    _is_damage_confirmed: bool = False
 
     @classmethod
-    def open(
-        cls, sources: Sources, name: str = LATEST, *, patient: bool = True, scope: Scope = RESTORABLE
-    ) -> tuple[BackupSource, Request]:
-        """The selected cluster's backups, or those of the cluster that has the backup `name`. Raises Problem."""
-        archive = Archive(sources.backups.target(patient=patient), scope)
-        request = Request(timeline=sources.backups.timeline)
-        if name in ("", LATEST):
-            return cls(sources, archive, load_history(sources.backups, archive)), request
-        history, backup = find_backup(sources.backups, archive, name)
-        return cls(sources, archive, history), replace(request, backup=backup.name)
+    def of(cls, sources: Sources, target: TargetHistory) -> BackupSource:
+        return cls(replace(sources, backups=target.settings), target.archive, target.history)
 
     def store_of(self, stored: StoredTimeline) -> ChangeStore:
         return ChangeStore(self.archive.target, stored.timeline.directory, self.sources.backups.identities())
@@ -107,6 +103,31 @@ class BackupSource:
             return self._resolve_stored(request)
         except UnconfirmedTimeError as refusal:
             return self._confirm_time(request, refusal)
+        except Problem:
+            if not self._notice_repairs():
+                raise
+        return self.resolve(request)
+
+    def _notice_repairs(self) -> bool:
+        """Before a refusal, read the files that are recorded as damaged once more. Returns whether any is intact."""
+        if self._is_damage_confirmed or not self.history.damaged_files:
+            return False
+        self._is_damage_confirmed, recorded = True, self.archive.damage.files
+        for stored in self.history.timelines:
+            store = self.store_of(stored)
+            for backup in (backup for backup in stored.backups if backup.damaged_files):
+                with suppress(Problem):
+                    self.archive.read(backup, self.sources.backups.identities(), None)
+            for segment in stored.damaged_segments:
+                with suppress(Problem):
+                    store.check(segment)
+                    self.archive.damage.discard(store.prefix + segment.name)
+        if recorded <= self.archive.damage.files:
+            return False
+        reloaded = {stored.timeline.id: stored for stored in load_catalog(self.archive).timelines}
+        timelines = (reloaded.get(stored.timeline.id, stored) for stored in self.history.timelines)
+        self.history = replace(self.history, timelines=tuple(timelines))
+        return True
 
     def _resolve_stored(self, request: Request) -> ExactPoint:
         reloads = 0
@@ -222,7 +243,7 @@ class BackupSource:
                 except OtherHistoryError:
                     self._avoid_base(request, point)
                 except Problem as problem:
-                    if problem.id not in _DAMAGED_BACKUP or request.backup == base:
+                    if problem.id not in DAMAGED_BACKUP or request.backup == base:
                         raise
                     output.note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
@@ -272,7 +293,9 @@ class BackupSource:
             raise problem
         # An archiver has merged segments: the same changes have other names now.
         timelines = (
-            replace(one, segments=tuple(self.store_of(one).segments())) if one.segments else one
+            replace(one, segments=tuple(self.store_of(one).segments())).without((), one.damaged_segments)
+            if one.segments
+            else one
             for one in self.history.timelines
         )
         self.history = replace(self.history, timelines=tuple(timelines))
@@ -281,6 +304,20 @@ class BackupSource:
     def _exclude(self, backups: Sequence[str], segments: Sequence[Segment]) -> None:
         timelines = tuple(stored.without(backups, segments) for stored in self.history.timelines)
         self.history = replace(self.history, timelines=timelines)
+
+
+def from_backups(sources: Sources, targets: Targets, request: Request, use: Callable[[BackupSource, Request], T]) -> T:
+    """The result of `use` for the target that serves a request. Raises Problem, Refusal."""
+
+    def use_target(target: TargetHistory, own: Request) -> T:
+        return use(BackupSource.of(sources, target), own)
+
+    return from_best_target(sources.backups, sources.output, targets, request, use_target)
+
+
+def request_for(sources: Sources, name: str) -> Request:
+    """For `latest`, or for a backup by its name or a prefix of it."""
+    return Request(backup="" if name == LATEST else name, timeline=sources.backups.timeline)
 
 
 @contextmanager
@@ -292,6 +329,8 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
         point = refusal.alternative
         if point is not None and not refusal.facts["advice"]:
             command = sources.command_for(point, given)
+            if refusal.target and command.startswith("balsadm "):  # The web UI gets only the point.
+                command += f" --target={quote(refusal.target)}"
             advice = sources.output.text(
                 "restore.accept", revision=point.revision, timeline=point.stored.label, command=command
             )
@@ -351,9 +390,10 @@ def names_source(sources: Sources, point: str) -> bool:
     """Whether a point is a backup or a file. A backup's name is also a time, and is that unless the backup exists."""
     if point.startswith(("backup:", "file:")):
         return True
-    if _BACKUP_NAME.fullmatch(name := point.partition("@")[0]):
+    if BACKUP_NAME.fullmatch(name := point.partition("@")[0]):
         with ignored("no-such-backup", "no-folder"):
-            return Archive(sources.backups.target(), _LAST_DAY).find(name).name == name
+            targets = load_targets(sources.backups, name, scope=_LAST_DAY).readable
+            return any(target.named is not None and target.named.name == name for target in targets)
     return False
 
 
@@ -388,19 +428,31 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
     backup, at, revision = name.rpartition("@")
     if at and revision.isdecimal() and not when:
         name, when = backup, revision
-    source, request = BackupSource.open(sources, name, scope=RESTORABLE if when else _LAST_DAY)
-    if not source.history.timelines and (snapshots := list_snapshots(source.archive.target, source.archive.items)):
-        # Copying changes the time of a file, so that is no evidence for which one is the latest.
-        raise Problem("only-snapshots", code=USAGE, url=source.archive.target.url, name=snapshots[0].url)
-    request = replace(request, needs_users=needs_users)
+    targets = load_targets(sources.backups, name, scope=RESTORABLE if when else _LAST_DAY)
+    request = replace(request_for(sources, name), needs_users=needs_users)
     if when.isdecimal():
         if not int(when):
             raise Problem("no-chain", revision=0, advice="")
         request = replace(request, revision=int(when))
     elif when:
         request = replace(request, time_ms=int(parse_past_time(when, datetime.now(UTC)).timestamp() * 1000))
-    record_request(sources.output, request)
-    with source.built(request) as (point, path):
-        sources.output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
-        report_point(sources.output, source.history, request, point)
-        yield OpenedSource(path, point.chain.base.name, describe_point(sources.output, request, point), point)
+    output = sources.output
+
+    def build(source: BackupSource, own: Request) -> tuple[BackupSource, Request, ExactPoint, str]:
+        archive = source.archive
+        if not source.history.timelines and (snapshots := list_snapshots(archive.target, archive.items)):
+            # Copying changes the time of a file, so that is no evidence for which one is the latest.
+            raise Problem("only-snapshots", code=USAGE, url=archive.target.url, name=snapshots[0].url)
+        record_request(output, replace(own, timeline=request.timeline))
+        return source, own, *files.enter_context(source.built(own))
+
+    with ExitStack() as files:
+        source, own, point, path = from_backups(sources, targets, request, build)
+        output.result.update(backup=point.chain.base.name, revision=point.revision, timeline=point.stored.label)
+        report_point(output, source.history, own, point)
+        description = describe_point(output, own, point)
+        if sources.backups.for_copy() is not None:
+            description = output.text("restore.source-target", source=description, url=redact(source.history.url))
+        for url in targets.problems if point.evidence is Evidence.END else ():
+            description = output.text("restore.source-unread", source=description, url=url)
+        yield OpenedSource(path, point.chain.base.name, description, point)

@@ -16,9 +16,10 @@ from balsad.balsadm.backup.ahead import in_order
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.targets import Item, Target, open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.backup.timelines.selection import require_response
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import USAGE, Problem, ignored, os_errors_as
+from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.snapshot_file import may_be_snapshot, opened_snapshot
@@ -87,7 +88,7 @@ def _is_other_archive(snapshot: StoredSnapshot, output: Output) -> bool:
 
 
 def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
-    """The file that a URL names, or a name within the selected target. None for a local file or a backup's name."""
+    """The file that a URL names, or a name within a selected target. None for a local file or a backup's name."""
     if "://" in name:
         url, _, file = name.rpartition("/")
         if not file or url.endswith("/"):
@@ -99,8 +100,17 @@ def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
     is_local = os.path.exists(name) and "target" not in settings.overrides
     if is_path or is_local or _BACKUP_NAME.fullmatch(name) or not settings.text("target"):
         return None
-    with ignored("no-folder"):
-        return _find(settings.target(), name)
+    each = settings.each_target()
+    for own in each:
+        try:
+            if len(each) > 1:
+                require_response(own)
+            if found := _find(own.target(), name):
+                return found
+        except Problem as problem:
+            # With two targets, the search for a backup of this name reports the one that fails.
+            if len(each) == 1 and problem.id != "no-folder":
+                raise
     return None
 
 

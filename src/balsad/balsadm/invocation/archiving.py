@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass, fields, replace
 from typing import Final
 
@@ -21,7 +21,7 @@ from balsad.balsadm.backup.metrics import write_metrics
 from balsad.balsadm.backup.packing import AGE, Packer, make_packer
 from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
 from balsad.balsadm.backup.settings import KEEP_FLAGS
-from balsad.balsadm.backup.target_setup import changes_directory, check_new_target, spool_of
+from balsad.balsadm.backup.target_setup import changes_directory, check_new_target
 from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.problem import FAILED, Problem, ignored
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
@@ -119,7 +119,7 @@ class _LiveSettings:
 def make_archiver(context: Context, on_event: events.Listener, take_backup: Callable[[Context], object]) -> Archiver:
     """The archiver of the selected cluster. Raises Problem for invalid settings or an unavailable target."""
     archive = context.backups.recent_archive()
-    spool = spool_of(context.backups, archive)
+    spool = context.backups.spool(archive.target.url)
     live = _LiveSettings(context, archive)
     identities = context.backups.identities()
     options = Options(
@@ -141,7 +141,7 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
     can_read = AGE not in live.get().packer.steps or bool(identities)
     context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
     check_new_target(context.output, archive, spool)
-    archive.target.check(was_used=spool.was_used)
+    archive.target.check()
     with ignored(OUTDATED):  # The archiver stands by until that has changed.
         live.check_policy()
         live.packer()
@@ -150,10 +150,8 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
         run_backup(context, "verify", CONNECTION, "--changes", name)
 
     def listen(event: events.Event) -> None:
-        if isinstance(event, events.Standby):
-            # Another host writes there: if the directory is missing at the next start, its disk is not mounted.
-            with suppress(Problem), spool:
-                spool.mark_used()
+        if isinstance(event, events.Standby | events.Archiving):
+            spool.mark_used()  # The target has a timeline, even if this host never takes a backup.
         elif isinstance(event, events.Failure) and event.problem.id == "target-full":
             spool.set_target_full(is_full=True)
         elif isinstance(event, events.TargetRecovered | events.Resumed):

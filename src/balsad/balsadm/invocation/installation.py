@@ -27,11 +27,12 @@ from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.target_setup import changes_directory
+from balsad.balsadm.backup.timelines.health import damage_findings
 from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request
 from balsad.balsadm.backup.timelines.resolver import resolve
 from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.backup.timelines.store import open_for_writing
-from balsad.balsadm.backup.verify import drill_backup, recording_damage
+from balsad.balsadm.backup.verify import drill_backup
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
@@ -235,8 +236,7 @@ class Installation:
             self._context.output.find_errors(failures, backup.name)
             backup = archive.find(response.backup)
         else:
-            with recording_damage(archive, backup, datetime.now(UTC)):
-                archive.read(backup, identities, None)
+            archive.read(backup, identities, None)
         if backup.state != "proven" or not backup.is_usable:
             raise Problem("job-backup-unusable", name=backup.name, url=url)
         host, is_standby = "", response.is_standby
@@ -247,6 +247,7 @@ class Installation:
             self._await_heartbeat(settings, archive)
         text_id = "install.restored" if is_readable else "install.read-back"
         self._context.output.say(text_id, name=backup.name, url=url, keys=backup.manifest.keys)
+        self._context.output.report(*damage_findings(load_history(settings, archive)))
         return Observed(url, backup, is_readable, is_standby, host)
 
     def _await_active_archiver(self, settings: BackupSettings, archive: Archive) -> tuple[str, bool]:

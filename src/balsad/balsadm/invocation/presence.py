@@ -20,7 +20,6 @@ from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.config.target_kinds import kind_of
 from balsad.balsadm.invocation.context import Context
 
 
@@ -63,8 +62,6 @@ class Presence:
             if not cluster or not context.has_target:
                 return
             target = context.backups.target(patient=False)
-            if not kind_of(target.url).is_object_store:
-                target.check(was_used=True)  # A record would make the mount point of a missing disk look used.
             record = replace(self._record(context, target), role=role, displaced=displaced)
             if role is Role.REMOVED:
                 remove_guard(target, cluster, record, record.time)

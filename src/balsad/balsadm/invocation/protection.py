@@ -21,7 +21,7 @@ from balsad.balsadm.backup.protection.publication import Publication, published
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
+from balsad.balsadm.backup.target_setup import report_capabilities
 from balsad.balsadm.backup.timelines.store import newest_anchor, open_for_writing
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.files import PRIVATE_FILE
@@ -88,9 +88,9 @@ def install_guard(
     publications: Sequence[Publication],
 ) -> list[Observed]:
     output, host = context.output, socket.gethostname()
-    for policy, state in zip(policies, draft.stored, strict=True):
-        target, spool = state.archive.target, spool_of(policy, state.archive)
-        target.check(is_new=spool.is_new, was_used=spool.was_used)
+    for policy in policies:
+        target = policy.target()
+        target.check(is_new=policy.spool(target.url).is_new)
         report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
     if draft.key is not None:
         draft.key.apply()

@@ -262,10 +262,16 @@ class Facts:
         return self.state not in (None, ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
 
     @property
+    def newest_backups(self) -> BackupHealth | None:
+        """The target that `restore latest` uses."""
+        first, second = self.backup_health, self.copy_health
+        return second if second is not None and (first is None or second.is_better_than(first)) else first
+
+    @property
     def restorable_revision(self) -> int:
         """What `restore latest` would yield; 0 without a backup."""
-        is_foreign = any(finding.id == "backups-of-other-cluster" for finding in self.backup_findings)
-        return 0 if self.backup_health is None or is_foreign else self.backup_health.latest_revision
+        health = self.newest_backups
+        return 0 if health is None or health.is_of_other_cluster else health.latest_revision
 
     @property
     def divergent(self) -> dict[str, Divergence]:

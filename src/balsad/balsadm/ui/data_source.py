@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
-from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision, range_note
+from balsad.balsadm.backup.timelines.health import best_health, cluster_revision, range_note
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import MemberStatus
@@ -255,7 +255,7 @@ class ClusterDataSource(Past):
     def _list_backups(self) -> Kept:
         now = datetime.now(UTC)
         with closing(SilentContext(self._context)) as silent:
-            health = backup_health(silent.backups, cluster_revision(silent.session), silent.backups.recent_archive())
+            health = best_health(silent.backups, cluster_revision(silent.session))
         return Kept(health.target, health.backups, health.expiring, range_note(health), health.timelines, now)
 
     async def stored_versions(

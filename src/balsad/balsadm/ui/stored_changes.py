@@ -10,7 +10,8 @@ from typing import Final
 
 from balsad.balsadm.backup.changes.segment import Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.changes.times import time_of_revision
-from balsad.balsadm.history.points import continued_source
+from balsad.balsadm.history.points import search_segments
+from balsad.balsadm.history.sources import BackupSource
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange, change_kind
 from balsad.client.codec import decode
@@ -22,9 +23,10 @@ SEARCH_S: Final = 2.0
 
 def latest_changes(context: Context, prefix: bytes) -> list[KeyChange]:
     """Newest first; none if the cluster does not continue the stored history. Raises Problem."""
-    source = continued_source(context.sources)
-    if source is None:
-        return []
+    return search_segments(context.sources, lambda source: _latest_in(source, prefix)) or []
+
+
+def _latest_in(source: BackupSource, prefix: bytes) -> list[KeyChange]:
     deadline = time.monotonic() + SEARCH_S
     changes: list[KeyChange] = []
     for timeline in reversed(source.history.branches()[-1]):

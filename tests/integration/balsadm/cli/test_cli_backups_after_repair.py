@@ -19,9 +19,9 @@ def test_a_guard_without_a_cluster_id_counts_once_the_target_has_this_cluster(tm
     monkeypatch.setenv("BALSAD_CONFIG", str(config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
 
-    def last_line():
+    def last_line(role=Role.ACTIVE):
         context = guard_context()
-        record = GuardRecord(id="a1", host=socket.gethostname(), role=Role.ACTIVE, time=time.time(), interval_s=60)
+        record = GuardRecord(id="a1", host=socket.gethostname(), role=role, time=time.time(), interval_s=60)
         try:
             RecordWriter("prod", record.id).write(context.backups.recent_archive(patient=False).target, record)
             say_backups(context, time.time())
@@ -35,3 +35,4 @@ def test_a_guard_without_a_cluster_id_counts_once_the_target_has_this_cluster(tm
         assert "Backups are not confirmed" in last_line()
         assert balsadm("backup", "run", "--no-restore-test").code == 0
         assert "Backups continue" in last_line()
+        assert "has not resumed" in last_line(Role.FAILING)

@@ -39,7 +39,7 @@ class Guard:
         """Checks that are far enough apart to resolve an alert."""
         for _ in range(count):
             self._now += 1000
-            self.notifier.process(CheckResult(now=self._now, found=found), may_publish=True)
+            self.notifier.process(CheckResult(now=self._now, found=found))
 
 
 @pytest.fixture

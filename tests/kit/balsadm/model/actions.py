@@ -206,7 +206,10 @@ def restore_by_balsadm(world: World, cluster: Cluster) -> None:
         server.token = f"restored-{next(world.numbers)}"
         server.restore(checker.db, bump)
         world.start(cluster, replace(state, revision=revision))
-        restores.record_restore(archive, replace(identity, cluster_id=cluster.id), origin, revision, world.clock.now_ms)
+        restored = replace(identity, cluster_id=cluster.id)
+        # The second target may be unreachable meanwhile.
+        for own in (archive, Archive(MemoryTarget(world.copy_files)))[: world.chance.choice((1, 2))]:
+            restores.record_restore(own, restored, origin, revision, world.clock.now_ms)
     log.rewinds.pop()
     log.restored_from[revision], log.stored = state.revision, len(log.records) - 1
     revoke_leases(world, cluster)  # One with an unknown TTL would expire on a slow machine.
@@ -267,6 +270,7 @@ def rename(world: World, cluster: Cluster) -> None:
         return
     with world.exclusive:
         stop_archivers(world, cluster)
+        stop_copy_archiver(world, cluster)
         world.put(cluster)
         if not _back_up_now(world, cluster):
             return
@@ -362,6 +366,11 @@ def stop_archiver(world: World, cluster: Cluster) -> None:
 def stop_archivers(_world: World, cluster: Cluster) -> None:
     for host in cluster.hosts:
         host.stop(is_killed=False)
+
+
+def stop_copy_archiver(_world: World, cluster: Cluster) -> None:
+    if cluster.copy_host is not None:
+        cluster.copy_host.stop(is_killed=False)
 
 
 def kill_archiver(world: World, cluster: Cluster) -> None:

@@ -4,7 +4,7 @@
 2  wrong-point      It is the state of the requested revision or time, with its users.
 3  missing-data     `latest` misses nothing that was reported as stored, even with one damaged file.
 4  not-restorable   What `backup list` shows can be restored, and `backup verify` exits 0 only if `latest` can.
-5  refusal-changed  A refused restore changes nothing.
+5  refusal-changed  A refused restore changes nothing but the records of damage.
 6  stalled          Once its faults are repaired, an archiver makes the current state restorable.
 7  false-lag        An archiver's lag is at least the age of the oldest revision that the target lacks.
 8  not-serving      A member that is restored from an accepted source accepts writes.
@@ -36,6 +36,7 @@ from balsad.server.env.real import RealDisk
 from balsad.server.lease.lessor import decode_lease
 from balsad.server.storage import StorageError, schema
 from balsad.server.storage.bolt.db import Database
+from tests.kit.balsadm.model.hosts import Host
 from tests.kit.balsadm.model.oracle import Entry, State
 from tests.kit.balsadm.model.store import Files, MemoryTarget, damage
 from tests.kit.balsadm.model.world import STEP_MS, Cluster, World
@@ -101,24 +102,30 @@ class Checker:
         is_damaged: bool = False,
         accepts: bool = True,
         flags: tuple[str, ...] = (),
+        host: Host | None = None,
     ) -> None:
+        """With `host`, the commands use its targets instead."""
+        self._host = host
         self._accepts, self._flags = accepts, flags
         self._world, self._cluster, self._log = world, cluster, cluster.log
-        self._files: Files = world.files.copy()
+        self._files: Files = host.target.files if host else world.files.copy()
         self._damages = list(world.damages)
         if is_damaged:
             self._damages.append(damage(self._files, world.chance))
             world.trace.append(f"    in a copy: {self._damages[-1]}")
         self.output: dict = {}
         """Of the last command."""
+        self.messages = ""
+        """All that it printed."""
         self.data_dir = world.directory / "restored"
         self.db = self.data_dir / "member" / "snap" / "db"
 
     def run(self, *args: object) -> tuple[int, dict, list[str]]:
-        outcome = self._world.host(self._files).balsadm("-C", self._cluster.name, *self._flags, *args)
+        host = self._host or self._world.host(self._files)
+        outcome = host.balsadm("-C", self._cluster.name, *self._flags, *args)
         output = outcome.json
         findings = [finding["id"] for finding in output["findings"]]
-        self.output = output
+        self.output, self.messages = output, outcome.out + outcome.error
         shown = {
             name: output["result"][name] for name in ("revision", "timeline", "backup") if name in output["result"]
         }
@@ -128,10 +135,14 @@ class Checker:
 
     def restore(self, *args: object) -> Result:
         shutil.rmtree(self.data_dir, ignore_errors=True)
-        before = self._files.copy()
+        before = _without_damage_records(self._files)
         code, result, findings = self.run("restore", *args, "--to-dir", self.data_dir)
         if code:
-            require(self._files == before and not self.data_dir.exists(), "refusal-changed", findings)
+            require(
+                _without_damage_records(self._files) == before and not self.data_dir.exists(),
+                "refusal-changed",
+                findings,
+            )
             if code == REFUSED and self._accepts and not self._damages and self._world.chance.random() < 0.3:
                 self._accept()
             return Result(code, findings)
@@ -145,7 +156,7 @@ class Checker:
         require(matches, "wrong-data", f"revision {state.revision} never had the users {state.users}")
         for lease in {entry.lease for entry in state.keys.values()} - {0}:
             require(lease in state.ttls, "wrong-data", f"lease {lease} is missing")
-            if not self._damages and self._log.must_have_ttl(lease, matches[0]):
+            if not (self._damages or self._host) and self._log.must_have_ttl(lease, matches[0]):
                 ttl_s = self._log.records[matches[0]].state.ttls[lease]
                 require(state.ttls[lease] == ttl_s, "wrong-data", f"lease {lease} has the TTL {state.ttls[lease]}")
         return Result(code, findings, state, tuple(matches))
@@ -153,7 +164,7 @@ class Checker:
     def _accept(self) -> None:
         """Run the command that the last refusal printed."""
         if command := self.output["findings"][-1]["facts"].get("command"):
-            outcome = self._world.host(self._files).balsadm(*shlex.split(command)[1:])
+            outcome = (self._host or self._world.host(self._files)).balsadm(*shlex.split(command)[1:])
             require(not outcome.code, "dead-end", f"{command}: {outcome.json['findings']}")
 
     def partly_copied(self) -> None:
@@ -232,6 +243,10 @@ class Checker:
                 server.call(lambda client: client.kv.put(b"key", b"value"))
             except RequestError as error:
                 raise Violation("not-serving", error) from error
+
+
+def _without_damage_records(files: Files) -> Files:
+    return {name: data for name, data in files.items() if not name.startswith("damage/")}
 
 
 def check_lag(world: World, cluster: Cluster) -> None:

@@ -28,12 +28,13 @@ from balsad.balsadm.backup.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
 from balsad.balsadm.backup.timelines import store
 from balsad.balsadm.cli.backup import backups
+from balsad.balsadm.cli.backup import verify as verify_command
 from balsad.balsadm.cli.repair import restore
 from balsad.balsadm.history import sources
 from balsad.server.api import mount
 from balsad.server.env.real import RealDisk
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
-from tests.kit.balsadm.model.store import URL, MemoryTarget
+from tests.kit.balsadm.model.store import COPY_URL, URL, MemoryTarget
 
 MERGE_RUN = 4
 CHECKSUM_BYTES = 32
@@ -54,12 +55,18 @@ class Host:
     skew_ms: int = 0
     corrupt_value: bytes = b""
     """Snapshots that this host downloads have this value altered, as from a corrupt member."""
+    selected: str = ""
+    """The URL by which its commands select `target` alone."""
+    copy: MemoryTarget | None = None
+    """The second target, for commands that use both."""
 
     def now_ms(self) -> int:
         return self.clock.now_ms + self.skew_ms
 
     def balsadm(self, *args: object) -> Answer:
         _running.host = self
+        if self.selected and not any(str(arg).startswith("--target") for arg in args):
+            args = (*args, f"--target={self.selected}")
         return balsadm("-w", "json", *args)
 
 
@@ -85,6 +92,8 @@ class InProcessDrill:
 
 
 def _open_target(url: str, *more: Any, **options: bool) -> Target:
+    if url == COPY_URL:
+        return _running.host.copy or _running.host.target
     return _running.host.target if url == URL else open_target(url, *more, **options)
 
 
@@ -118,7 +127,8 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
         patch.setenv("BALSAD_LANG", "en")
         patch.chdir(directory.parent)
         patch.setattr(settings, "open_target", _open_target)
-        patch.setattr(backups, "datetime", _HostTime)
+        for module in (backups, verify_command):
+            patch.setattr(module, "datetime", _HostTime)
         patch.setattr(backups, "BackupRun", partial(run.BackupRun, clock=partial(_HostTime.now, UTC)))
         patch.setattr(MemberHttp, "clock_offset_ms", clock_offset_ms)
         patch.setattr(MemberHttp, "has_v2_keys", lambda _: False)

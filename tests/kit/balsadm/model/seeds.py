@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.kit.balsadm.model import actions
+from tests.kit.balsadm.model import actions, targets
 from tests.kit.balsadm.model.actions import Action, back_up, damage_file, perform, save_snapshot, write
 from tests.kit.balsadm.model.checks import Checker
 from tests.kit.balsadm.model.hosts import Clock, simulated_hosts
@@ -60,6 +60,17 @@ WEIGHTS: dict[Action, float] = {
     actions.check: 8,
     actions.check_with_damage: 4,
 }
+TARGET_STEPS = 7
+TARGET_WEIGHTS: dict[Action, float] = {
+    targets.back_up_to_copy: 3,
+    targets.archive_to_copy: 3,
+    actions.stop_copy_archiver: 2,
+    targets.first_target_lags: 2,
+    targets.check_both: 3,
+    targets.check_known_damage: 1.5,
+    targets.check_retention: 1.5,
+}
+"""Actions on the first cluster, which are inserted between the others."""
 
 
 def _begin(world: World) -> None:
@@ -81,10 +92,15 @@ def plan(seed: int) -> list[tuple[bool, Action]]:
     chosen = chance.choices(list(weights), list(weights.values()), k=STEPS)
     if chance.random() < 0.25:
         chosen[-8] = damage_file
-    return [(chance.random() < 0.75, action) for action in chosen]
+    steps = [(chance.random() < 0.75, action) for action in chosen]
+    for action in chance.choices(list(TARGET_WEIGHTS), list(TARGET_WEIGHTS.values()), k=TARGET_STEPS):
+        steps.insert(chance.randrange(len(steps)), (True, action))
+    return [*steps, (True, targets.check_both)]
 
 
 def _play(world: World) -> None:
+    world.has_copy = True
+    world.write_cluster_file()
     for step, (is_first, action) in enumerate(plan(world.seed)):
         world.chance.seed(f"{world.seed}/{step}")  # A check may draw more or fewer numbers, depending on the timing.
         perform(world, world.clusters[0] if is_first else world.chance.choice(world.clusters[1:]), action)
@@ -107,7 +123,18 @@ def new_world(seed: int, directory: Path, server_class: type[Server] = Server) -
             yield world
         except Exception as error:
             files = [name for name in sorted(world.files.copy()) if "followers/" not in name and "claims/" not in name]
-            error.add_note("\n".join([f"seed {seed}:", *world.trace, "files:", *files]))
+            error.add_note(
+                "\n".join(
+                    [
+                        f"seed {seed}:",
+                        *world.trace,
+                        "files:",
+                        *files,
+                        "second target:",
+                        *sorted(world.copy_files.copy()),
+                    ]
+                )
+            )
             raise
         finally:
             world.close()

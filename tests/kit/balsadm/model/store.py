@@ -10,6 +10,7 @@ from balsad.balsadm.backup.targets import Item
 from balsad.balsadm.base.problem import Problem
 
 URL = "model://target"
+COPY_URL = "model://copy"
 DAMAGES = ("delete", "truncate", "flip")
 Files = dict[str, bytes]
 
@@ -17,11 +18,12 @@ Files = dict[str, bytes]
 class MemoryTarget:
     """A `Target` whose requests can fail or hang. `copy()` of a dict is atomic, so no lock is needed."""
 
-    def __init__(self, files: Files) -> None:
-        self.url, self.is_exclusive = URL, True
+    def __init__(self, files: Files, url: str = URL) -> None:
+        self.url, self.is_exclusive = url, True
         self.files = files
         self.is_down = False
         self.is_full = False
+        self.is_read_only = False
         self.writes_left: int | None = None
         """The target goes down after this many more writes, as if the writer were killed there."""
         self.is_responding = threading.Event()
@@ -37,6 +39,8 @@ class MemoryTarget:
             self.is_down |= self.writes_left <= 0
             self.writes_left -= 1
         self._request()
+        if self.is_read_only:
+            raise Problem("target-not-writable", url=self.url, reason="read-only")
 
     def repair(self) -> None:
         self.writes_left, self.is_down, self.is_full = None, False, False
@@ -66,7 +70,7 @@ class MemoryTarget:
             self._write()
             self.files.pop(name, None)
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, **_: bool) -> None:
         self._request()
 
 
@@ -81,21 +85,22 @@ def kind_of(name: str) -> str:
         if "/changes-" in rest:
             return "changes-entry"
         return "entry" if "/" in rest else "timeline"
-    return directory if directory == "claims" else rest.partition("-")[0]
+    return directory if directory in ("claims", "damage") else rest.partition("-")[0]
 
 
-def damage(files: Files, chance: random.Random) -> str:
+def damage(files: Files, chance: random.Random, kinds: Sequence[str] = (), damages: Sequence[str] = DAMAGES) -> str:
     """Damage one file, and describe what was done. Each kind of file is equally likely, and new files are preferred."""
     by_kind: dict[str, list[str]] = {}
     for name in files.copy():
-        by_kind.setdefault(kind_of(name), []).append(name)
+        if kind_of(name) in kinds or not kinds:
+            by_kind.setdefault(kind_of(name), []).append(name)
     for unimportant in ("claims", "followers", "contents"):
         if len(by_kind) > 3 and chance.random() < 0.8:
             by_kind.pop(unimportant, None)
     if not by_kind:
         return "nothing"
     names = by_kind[chance.choice(sorted(by_kind))]
-    name, how = chance.choice(names[-chance.choice((1, 3, len(names))) :]), chance.choice(DAMAGES)
+    name, how = chance.choice(names[-chance.choice((1, 3, len(names))) :]), chance.choice(damages)
     data = bytearray(files.get(name, b""))
     if how == "delete" or not data:
         files.pop(name, None)

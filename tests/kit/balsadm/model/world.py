@@ -1,4 +1,4 @@
-"""The world of one seed: named clusters with their logs, their archivers, one target and one clock."""
+"""The world of one seed: named clusters with their logs, their archivers, two targets and one clock."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from balsad.client import Client
 from tests.kit.balsadm.model.hosts import Clock, Host
 from tests.kit.balsadm.model.oracle import Log, Record, State
 from tests.kit.balsadm.model.servers import Server
-from tests.kit.balsadm.model.store import URL, Files, MemoryTarget
+from tests.kit.balsadm.model.store import COPY_URL, URL, Files, MemoryTarget
 
 NAMES = ("prod", "test", "dev")
 STEP_MS = 60_000
@@ -49,9 +49,10 @@ TIMINGS = Timings(
 class ArchiverHost:
     """A host that may run the archiver of one cluster. Its queued segments survive the archiver."""
 
-    def __init__(self, world: World, cluster: Cluster, number: int) -> None:
+    def __init__(self, world: World, cluster: Cluster, number: int, url: str = URL) -> None:
+        self._url, self._files = url, world.files if url == URL else world.copy_files
         self.name = f"{cluster.name}/{number}"
-        self.host = Host(world.clock, MemoryTarget(world.files), world.chance.choice(SKEWS_MS))
+        self.host = Host(world.clock, MemoryTarget(self._files, url), world.chance.choice(SKEWS_MS))
         self.archiver: Archiver | None = None
         self.has_run = False
         self._world, self._cluster = world, cluster
@@ -68,13 +69,13 @@ class ArchiverHost:
         )
 
     def start(self) -> None:
-        target = self.host.target = MemoryTarget(self._world.files)
+        target = self.host.target = MemoryTarget(self._files, self._url)
 
         def backup_command(*args: str) -> None:
             with self._world.exclusive:
                 if target.is_down or target.is_full or not target.is_responding.is_set():
                     raise Problem("follow-run", reason="the target is unavailable")
-                host = Host(self.host.clock, MemoryTarget(target.files), self.host.skew_ms)
+                host = self._world.host(target.files, self.host.skew_ms, self._url)
                 outcome = host.balsadm("-C", self._cluster.name, "backup", *args)
             if outcome.code:
                 raise Problem("follow-run", reason=str(outcome.json["findings"]))
@@ -114,6 +115,8 @@ class Cluster:
     runs: int = 0
     log: Log = field(default_factory=Log)
     hosts: list[ArchiverHost] = field(default_factory=list)
+    copy_host: ArchiverHost | None = None
+    """It writes to the second target."""
     recipients: list[str] = field(default_factory=list)
     secret_keys: list[str] = field(default_factory=list)
     confirmed_run: int = -1
@@ -125,6 +128,9 @@ class World:
         self.seed, self.chance = seed, random.Random(seed)
         self.directory, self.clock = directory, clock
         self.files: Files = {}
+        self.copy_files: Files = {}
+        self.has_copy = False
+        """Whether the cluster file names the second target."""
         self.trace: list[str] = []
         self.damages: list[str] = []
         self.snapshots: list[tuple[Cluster, Path, State]] = []
@@ -147,7 +153,7 @@ class World:
 
     def close(self) -> None:
         for cluster in self.clusters:
-            for host in cluster.hosts:
+            for host in filter(None, [*cluster.hosts, cluster.copy_host]):
                 host.stop(is_killed=True)
         with self.exclusive:
             for cluster in self.clusters:
@@ -159,9 +165,10 @@ class World:
             self.clock.now_ms += steps * STEP_MS
 
     def write_cluster_file(self) -> None:
+        copy = f'copy = {{ target = "{COPY_URL}" }}\n' if self.has_copy else ""
         text = "".join(
             f'[clusters.{cluster.name}]\nendpoints = ["{cluster.server.url}"]\nid = "{cluster.id}"\n'
-            f'[clusters.{cluster.name}.backup]\ntarget = "{URL}"\n{self._key_settings(cluster)}'
+            f'[clusters.{cluster.name}.backup]\ntarget = "{URL}"\n{self._key_settings(cluster)}{copy}'
             for cluster in self.clusters
         )
         (self.directory / "clusters.new").write_text(text)
@@ -174,9 +181,10 @@ class World:
         path.write_text("\n".join(cluster.secret_keys))
         return f'recipients = {cluster.recipients}\nidentity = "{path}"\n'
 
-    def host(self, files: Files | None = None, skew_ms: int = 0) -> Host:
-        """A host for one command, on the target or on a copy of it."""
-        return Host(self.clock, MemoryTarget(self.files if files is None else files), skew_ms)
+    def host(self, files: Files | None = None, skew_ms: int = 0, url: str = URL) -> Host:
+        """A host for one command, on one target or on a copy of its files."""
+        target = MemoryTarget(self.files if files is None else files, url)
+        return Host(self.clock, target, skew_ms, selected=url if self.has_copy else "")
 
     # ---- changes of a cluster
 

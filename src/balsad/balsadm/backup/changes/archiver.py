@@ -214,7 +214,7 @@ class Archiver:
         self._check_policy()
         # Queued segments may be all that is left of the cluster: store them without waiting for it.
         catalog = timelines.load_catalog(self._archive)
-        if self._timeline is not None and not catalog.timelines:
+        if self._timeline is not None and not (catalog.timelines or catalog.damaged_records):
             raise Problem("target-emptied", url=catalog.url)  # Do not fill the mount point of an unmounted disk.
         if self._store_queued_segments(catalog):
             return

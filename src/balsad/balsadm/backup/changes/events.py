@@ -144,6 +144,7 @@ class DeleteRefused(Failure):
 class BackupCause(StrEnum):
     FIRST = "first"
     GAP = "gap"
+    DAMAGE = "damage"
     USERS = "users"
     KEY = "key"
     SCHEDULE = "schedule"

@@ -44,6 +44,8 @@ class Timings:
     timeline_pause_s: float = 2.0
     """The minimum time between two new timelines; it doubles while they keep coming."""
     backup_check_s: float = 300.0
+    damage_poll_s: float = 30.0
+    """How often the records of damaged files are listed between two checks."""
     backup_retry_s: float = 5.0
     """The pause after a full backup that produced nothing usable; it doubles each time."""
     backup_pause_s: float = 60.0

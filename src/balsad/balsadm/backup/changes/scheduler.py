@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.backup.archive import EVERYTHING, Archive
@@ -16,6 +16,7 @@ from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.verification import needs_verification
+from balsad.balsadm.backup.damage import DAMAGE, DamageRecords
 from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.pruning import check_before_segments_expire
 from balsad.balsadm.backup.retention import remove_expired_segments
@@ -62,6 +63,8 @@ def backup_cause(
         return BackupCause.FIRST
     if chain.revision < stored.reached or stored.lacks_changes_after(chain.base) or stored.is_partial_copy:
         return BackupCause.GAP
+    if _is_newest_backup_damaged(stored):
+        return BackupCause.DAMAGE
     manifest = next(backup.manifest for backup in stored.backups if backup.name == chain.base.name)
     if keys is not None and keys != frozenset(manifest.recipients):
         return BackupCause.KEY
@@ -73,8 +76,18 @@ def backup_cause(
     return None
 
 
+def _is_newest_backup_damaged(stored: StoredTimeline) -> bool:
+    newest = max(stored.backups, key=lambda backup: backup.manifest.sequence)
+    is_lost = any(entry.sequence > newest.manifest.sequence for entry in stored.lost_backups)
+    return is_lost or bool(newest.damaged_files) or not newest.is_complete
+
+
 def _has_users(saved: AuthState | None, current: AuthState) -> bool:
     return saved is not None and saved.matches(current) and bool(saved.is_enabled) == current.is_enabled
+
+
+class _TimelineLostError(Exception):
+    """The timeline's record is damaged, and no intact manifest repeats it."""
 
 
 class Scheduler:
@@ -142,13 +155,31 @@ class Scheduler:
         while not self._is_stopped:
             self._wake.clear()
             try:
-                pause_s = self._check()
+                pause_s = self._check_or_replace_timeline()
             except (Problem, OSError) as error:
                 if isinstance(error, OSError):
                     error = Problem("system", path=error.filename or "", reason=reason(error))
                 self._emit(events.BackupFailed(error))
                 pause_s = self._back_off()
-            self._wake.wait(pause_s)
+            self._pause(pause_s)
+
+    def _pause(self, pause_s: float) -> None:
+        """Wait for the next check. It is due at once when any command records damage."""
+        deadline, poll_s = time.monotonic() + pause_s, self._timings.damage_poll_s
+        known, damage = self._archive.damage.files, DamageRecords(self._archive.target)
+        while not self._wake.wait(min(poll_s, deadline - time.monotonic())) and time.monotonic() < deadline:
+            with suppress(Problem):  # The archiver reports a failing target.
+                damage.refresh(self._archive.target.list(DAMAGE))
+            if damage.files - known:
+                return
+
+    def _check_or_replace_timeline(self) -> float:
+        try:
+            return self._check()
+        except _TimelineLostError:
+            self._emit(events.BackupStarted(BackupCause.DAMAGE))
+            self._actions.take_backup()  # It starts a new timeline, to which the archiver then moves.
+            return self._timings.backup_check_s
 
     def _back_off(self) -> float:
         pause_s, self._retry_s = self._retry_s, min(_RETRY_S_MAX, 2 * self._retry_s)
@@ -156,10 +187,13 @@ class Scheduler:
         return pause_s
 
     def _load(self, archive: Archive | None = None) -> tuple[ClusterHistory, StoredTimeline]:
-        for history in load_catalog(archive or self._archive).clusters():
+        catalog = load_catalog(archive or self._archive)
+        for history in catalog.clusters():
             for stored in history.timelines:
                 if stored.timeline.id == self._timeline.id:
                     return history, stored
+        if self._timeline.sequence in catalog.damaged_records:
+            raise _TimelineLostError
         # A lifecycle rule can remove the record and all backups, and leave the newer segments.
         target, anchor = self._archive.target, make_anchor(self._timeline.start_revision, {})
         if ChangeStore(target, self._timeline.directory).turn().number and write_record(target, self._timeline, anchor):
@@ -222,8 +256,8 @@ class Scheduler:
             archive.target.delete([item.name for item in whole.items if item.name.startswith(SUMMARIES)])
         # The segments that lead to a backup within the window are kept, so that one need not be read.
         recent = {base.name for own in history.timelines for base in own.bases if base.time_ms > before_ms}
-        trusted, now = self._intact_backups | recent, datetime.fromtimestamp(self._now_ms() / 1000, UTC)
-        unreadable = check_before_segments_expire(archive, history, before_ms, now, trusted)
+        trusted = self._intact_backups | recent
+        unreadable = check_before_segments_expire(archive, history, before_ms, trusted)
         self._intact_backups = trusted - recent
         remove_expired_segments(archive.target, history, before_ms, unreadable)
 

@@ -44,6 +44,10 @@ class SegmentError(ValueError):
     """The bytes are not a segment, or one of a newer balsad."""
 
 
+class NewerFormatError(SegmentError):
+    """The segment is intact, but this release cannot read it."""
+
+
 @dataclass(frozen=True, slots=True, order=True)
 class Segment:
     """A segment by its name: revisions `first` to `last`, both included."""
@@ -185,7 +189,7 @@ def fields(data: bytes) -> Iterator[tuple[int, int, int]]:
             elif tag & 7 == 0:
                 number, at = read_uvarint(data, at)
                 if tag == _FORMAT and number > FORMAT:
-                    raise SegmentError(f"format {number}: a newer balsad wrote it")
+                    raise NewerFormatError(f"format {number}: a newer balsad wrote it")
                 yield tag, number, number
             else:
                 at = skip_field(data, at, tag)

@@ -16,8 +16,18 @@ from itertools import takewhile
 from typing import Any, Final
 
 from balsad.balsadm.backup.ahead import in_order
-from balsad.balsadm.backup.changes.segment import FOLDER, Moment, Segment, SegmentError, moments, parse_name
+from balsad.balsadm.backup.changes.segment import (
+    FOLDER,
+    Moment,
+    NewerFormatError,
+    Segment,
+    SegmentError,
+    moments,
+    parse_name,
+    whole_changes,
+)
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.damage import DamageRecords
 from balsad.balsadm.backup.packing import AGE, GZIP, ZSTD, OtherKeyError, UnreadableError, unpack
 from balsad.balsadm.backup.targets import Target, descending, first_page, list_after, of_descending
 from balsad.balsadm.backup.timelines.anchor import Anchor
@@ -141,13 +151,25 @@ class ChangeStore:
 
     def read(self, segment: Segment) -> bytes:
         """The unpacked contents of a segment."""
+        with suppress(UnreadableError):  # A faulty transfer is not damage.
+            return self._unpack(segment, self._get(segment))
+        return self.unpacked(segment, self._get(segment))
+
+    def _get(self, segment: Segment) -> bytes:
         name = self.prefix + segment.name
         data = self.target.get(name)
         if data is None:
             raise SegmentGoneError("segment-gone", part=name, url=self.target.url)
-        return self.unpacked(segment, data)
+        return data
 
     def unpacked(self, segment: Segment, data: bytes) -> bytes:
+        try:
+            return self._unpack(segment, data)
+        except UnreadableError as error:
+            raise self.damaged(segment, error) from error
+
+    def _unpack(self, segment: Segment, data: bytes) -> bytes:
+        """Raises UnreadableError."""
         try:
             while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
                 if step == AGE and not self._identities:
@@ -155,9 +177,18 @@ class ChangeStore:
                 data = unpack(data, [step], self._identities)
         except OtherKeyError as error:
             raise SegmentKeyError("segment-other-key", code=USAGE, name=self.prefix + segment.name) from error
-        except UnreadableError as error:
-            raise self.damaged(segment, error) from error
         return data
+
+    def check(self, segment: Segment) -> None:
+        """Read all changes of a segment. Raises one of UNREADABLE."""
+        try:
+            self._parse(segment)
+        except (UnreadableError, SegmentError) as error:
+            raise self.damaged(segment, error) from error
+
+    def _parse(self, segment: Segment) -> None:
+        for _ in whole_changes(segment, self._unpack(segment, self._get(segment))):
+            pass
 
     def has_other_key(self, segment: Segment, identities: Sequence[Any]) -> bool:
         """Whether none of these keys opens a segment. Only its header is read."""
@@ -182,6 +213,12 @@ class ChangeStore:
         return recorded
 
     def damaged(self, segment: Segment, error: Exception) -> SegmentDamagedError:
+        """The problem for a segment that could not be parsed. It is recorded if another read confirms the damage."""
+        try:
+            with suppress(Problem, NewerFormatError):
+                self._parse(segment)
+        except (UnreadableError, SegmentError):
+            DamageRecords(self.target).add(self.prefix + segment.name)
         fields: dict[str, Any] = {"url": self.target.url, "reason": str(error), "last": segment.first - 1}
         problem = SegmentDamagedError("segment-broken", part=self.prefix + segment.name, **fields)
         problem.segment = segment

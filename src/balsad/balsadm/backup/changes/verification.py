@@ -9,7 +9,8 @@ The result of the comparison is stored beside that backup, as `NAME/changes-TIME
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -18,7 +19,7 @@ from typing import Any
 from balsad.balsadm.backup.archive import CHAIN_VERDICT, Archive, Backup, Failures
 from balsad.balsadm.backup.changes.chain import NO_LIMIT, Base, Chain, extend, gaps
 from balsad.balsadm.backup.changes.restore import OtherHistoryError, build
-from balsad.balsadm.backup.changes.segment import Segment, SegmentError, whole_changes
+from balsad.balsadm.backup.changes.segment import Segment
 from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError, SegmentGoneError, SegmentKeyError
 from balsad.balsadm.backup.drill import Drill
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
@@ -114,22 +115,26 @@ def _compare(
 
 def missing_segments(stored: StoredTimeline) -> Failures:
     """The gaps between a timeline's oldest segment and its high-water mark."""
-    if not stored.segments:
+    segments = stored.listed_segments
+    if not segments:
         return []
-    missing = gaps(stored.segments, stored.segments[0].first, stored.segments_end)
+    missing = gaps(segments, segments[0].first, stored.segments_end)
     return [("changes-gap", {"first": gap.first, "last": gap.last}) for gap in missing]
 
 
-def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> tuple[Failures, list[Segment]]:
+def check_segments(
+    archive: Archive, stored: StoredTimeline, identities: Sequence[Any], progress: Callable[[int], object]
+) -> tuple[Failures, list[Segment]]:
     """Read all segments. Returns the damage, and the segments for another key. Raises Problem if the target fails."""
+    store = ChangeStore(archive.target, stored.timeline.directory, identities)
     unread = []
     failures: Failures = []
-    pending, seen = list(segments), set(segments)
+    pending, seen = deque(stored.listed_segments), set(stored.listed_segments)
     while pending:
-        segment = pending.pop(0)
+        segment = pending.popleft()
         try:
-            for _ in whole_changes(segment, store.read(segment)):
-                pass
+            store.check(segment)
+            archive.damage.discard(store.prefix + segment.name)
         except SegmentGoneError:
             # It was merged meanwhile, or has expired: read the segment that replaces it.
             merged = {other for other in store.segments() if other.first <= segment.last <= other.last} - seen
@@ -137,7 +142,7 @@ def damaged_segments(store: ChangeStore, segments: Sequence[Segment]) -> tuple[F
             seen |= merged
         except SegmentKeyError:
             unread.append(segment)
-        except (SegmentError, SegmentDamagedError) as error:
-            problem = error if isinstance(error, SegmentDamagedError) else store.damaged(segment, error)
+        except SegmentDamagedError as problem:
             failures.append((problem.id, problem.facts))
+        progress(segment.size)
     return failures, unread

@@ -21,6 +21,7 @@ _REMEDIES: Final = {
     **dict.fromkeys((OUTDATED, "encryption-dropped", "target-emptied"), PROTECT),
     **dict.fromkeys(("user-wanted", "not-permitted"), f"{PROTECT} --user root"),
     **dict.fromkeys(("unreachable", "no-answer", "no-voting-member", "watch-silent"), "balsadm doctor"),
+    "target-empty": "balsadm backup run",  # `backup check` would accept the mount point as a new target.
     "history-in-use": "balsadm backup list",
 }
 

@@ -59,6 +59,8 @@ def recovery_sheet(text: Texts, cluster: KnownCluster, memberships: Sequence[Mem
     stores = [policy, *([policy["copy"]] if "copy" in policy else [])]
     lines = [text("sheet.title", name=cluster.name), "", text("sheet.members"), *_indented(_members(memberships[-1]))]
     lines += ["", text("sheet.keep"), *_indented(_to_keep(text, cluster, stores)), "", text("sheet.prepare"), ""]
+    if len(stores) > 1:
+        lines += [text("sheet.newer"), *_indented(_listings(stores)), ""]
     for store in stores:
         commands = _commands(cluster, store, endpoints)
         lines += [text("sheet.restore", url=redact(store["target"])), *_indented(commands), ""]
@@ -137,6 +139,12 @@ def _source_flags(cluster: KnownCluster, store: Mapping[str, Any]) -> list[str]:
     if cluster.backup.get("recipients"):
         flags += ["--identity", cluster.backup.get("identity") or "KEY-FILE"]
     return flags
+
+
+def _listings(stores: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    for store in stores:
+        yield from _exports(store)
+        yield command_line("balsadm", "backup", "list", *_target_flags(store))
 
 
 def _rehearsal(cluster: KnownCluster, store: Mapping[str, Any], endpoints: Sequence[str]) -> Iterator[str]:

@@ -6,7 +6,8 @@ File names are relative and use `/`. Files are small enough to be sent in one re
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
 from itertools import chain
@@ -21,6 +22,7 @@ _SCHEMES: Final = ("file", *(kind.scheme for kind in KINDS if kind.scheme))
 _DESCENDING_MAX: Final = 10**19 - 1
 TEMPORARY_PREFIX: Final = ".aside-"
 """The name prefix of a file that is still being written."""
+BACKUP_NAME: Final = re.compile(r"\d{8}T\d{6}Z(-\d+)?")
 
 
 def is_listed(name: str) -> bool:
@@ -62,12 +64,29 @@ class Target(Protocol):
     def delete(self, names: Sequence[str]) -> None:
         """Delete files. A missing file is not an error."""
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, *, is_new: bool = False) -> None:
         """Check that backups can be written here.
 
-        `is_new`: this machine has never used the target, so a missing directory is created. `was_used`: this machine
-        has seen backups there, so an empty directory is treated as an unmounted disk.
+        `is_new`: this machine has never used the target, so a missing directory is created.
         """
+
+
+class MountedTarget:
+    """A target in a directory, which becomes a bare mount point if its disk is not mounted.
+
+    Once this machine has seen backups there, the directory is the target only while it has a timeline or a backup.
+    Other files do not count. Subclasses apply this rule before they create a subdirectory, and to a whole listing.
+    """
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.was_used: Callable[[], bool] = lambda: False
+
+    def require_mounted(self, paths: Iterable[str]) -> None:
+        """`paths` are the directory's entries, or all files below it. Raises Problem."""
+        names = (path.partition("/")[0] for path in paths)
+        if not any(name == "timelines" or BACKUP_NAME.fullmatch(name) for name in names) and self.was_used():
+            raise Problem("target-empty", url=self.url)
 
 
 def is_versioned(target: Target) -> bool:

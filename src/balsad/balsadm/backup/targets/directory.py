@@ -9,12 +9,13 @@ import contextlib
 import errno
 import os
 import shutil
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed, normalize_url
+from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed, normalize_url
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.files import private_opener, sync_directory
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
@@ -24,18 +25,24 @@ from balsad.server.env.portable import sync
 # Some file systems have no hard links.
 _NO_LINKS: Final = (errno.EPERM, errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOSYS)
 _LARGE_BYTES: Final = 1 << 20
+RESPONSE_S: Final = 15.0
+"""How long an impatient caller waits for a mount. A disk may have to spin up."""
+_probes: Final[dict[str, tuple[threading.Thread, float]]] = {}
+"""By path: the last probe and its deadline. A hung mount costs a process one wait and one thread."""
 
 
 def open_directory(url: str, *_: object, patient: bool = True) -> DirectoryTarget:
-    return DirectoryTarget(normalize_url(url))
+    return DirectoryTarget(normalize_url(url), patient=patient)
 
 
-class DirectoryTarget:
+class DirectoryTarget(MountedTarget):
     """See `Target`."""
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, *, patient: bool = True) -> None:
         self.path = os.path.abspath(path)
-        self.url = self.path
+        super().__init__(self.path)
+        self._needs_probe = not patient
+        self._creating = threading.Lock()
         self.is_exclusive = True
 
     def put_new(self, name: str, data: bytes) -> bool:
@@ -43,11 +50,14 @@ class DirectoryTarget:
         directory = os.path.dirname(path)
         temporary = os.path.join(directory, TEMPORARY_PREFIX + os.urandom(8).hex())
         with self._problems():
-            self._make_directories(os.path.dirname(name))
+            with self._creating:  # Another thread must not use a directory before that has its owner.
+                if not os.path.isdir(directory):
+                    self._make_directories(os.path.dirname(name))
             if len(data) >= _LARGE_BYTES:
                 _keep_reserve(directory, len(data))
             try:
-                with open(temporary, "wb", opener=private_opener) as file:
+                with open(temporary, "xb", opener=private_opener) as file:
+                    _inherit_owner(file.fileno(), temporary)
                     file.write(data)
                     file.flush()
                     sync(file.fileno())
@@ -62,10 +72,13 @@ class DirectoryTarget:
     def _make_directories(self, relative: str) -> None:
         """Only below the target's own directory: if that has vanished, its disk may have been unmounted."""
         path = self.path
+        self.require_mounted(os.listdir(path))
         for name in filter(None, relative.split("/")):
             parent, path = path, os.path.join(path, name)
             with contextlib.suppress(FileExistsError):
                 os.mkdir(path, 0o700)
+                with _opened_directory(path, os.O_NOFOLLOW) as descriptor:
+                    _inherit_owner(descriptor, path)
                 sync_directory(parent)
 
     def get(self, name: str) -> bytes | None:
@@ -92,6 +105,8 @@ class DirectoryTarget:
                         with contextlib.suppress(FileNotFoundError):
                             status = os.stat(path)
                             items.append(Item(relative, status.st_size, modified=status.st_mtime))
+            if not prefix:
+                self.require_mounted(os.listdir(self.path))
         return sorted(items, key=lambda item: item.name)
 
     def delete(self, names: Sequence[str]) -> None:
@@ -122,19 +137,22 @@ class DirectoryTarget:
         os.rename(temporary, path)
         return True
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, *, is_new: bool = False) -> None:
         # A directory that was used before is not recreated: if its disk is not mounted, backups would fill another.
         if is_new:
             with os_errors_as("target-not-writable", url=self.path):
                 os.makedirs(self.path, mode=0o700, exist_ok=True)
         if not os.path.isdir(self.path):
             raise Problem("no-folder", path=self.path)
-        if was_used and not any(map(is_listed, os.listdir(self.path))):
-            raise Problem("target-empty", url=self.path)
+        with self._problems():
+            self.require_mounted(os.listdir(self.path))
 
     @contextlib.contextmanager
     def _problems(self) -> Iterator[None]:
         try:
+            if self._needs_probe:
+                _await_response(self.path)
+                self._needs_probe = False
             yield
         except OSError as error:
             raise self._problem(error) from error
@@ -147,6 +165,45 @@ class DirectoryTarget:
         if error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
             return Problem("target-not-writable", url=self.path, reason=reason(error))
         return Problem("target", url=self.path, reason=reason(error))
+
+
+def _await_response(path: str) -> None:
+    """Raises OSError if a mount hangs. Calls to a lost file server cannot time out, so a thread makes the first."""
+
+    def probe() -> None:
+        with contextlib.suppress(OSError):  # The request itself reports it.
+            os.statvfs(path)
+            os.listdir(path)
+
+    if path not in _probes or not _probes[path][0].is_alive():
+        thread = threading.Thread(target=probe, name="mount-probe", daemon=True)
+        thread.start()
+        _probes[path] = thread, time.monotonic() + RESPONSE_S
+    thread, deadline = _probes[path]
+    thread.join(max(0.0, deadline - time.monotonic()))
+    if thread.is_alive():
+        raise OSError(errno.ETIMEDOUT, os.strerror(errno.ETIMEDOUT))
+
+
+def _inherit_owner(descriptor: int, path: str) -> None:
+    """Give what root has just created to the owner of its directory, who would otherwise be locked out."""
+    if os.geteuid() != 0:
+        return
+    # Some file systems have no owners, and NFS may map root to another user.
+    with contextlib.suppress(OSError), _opened_directory(os.path.dirname(path)) as parent:
+        owner, entry = os.fstat(parent), os.lstat(os.path.basename(path), dir_fd=parent)
+        # A symbolic link must not gain that user a file in another user's directory.
+        if owner.st_uid != 0 and os.path.samestat(entry, os.fstat(descriptor)):
+            os.fchown(descriptor, owner.st_uid, owner.st_gid)
+
+
+@contextlib.contextmanager
+def _opened_directory(path: str, flags: int = 0) -> Iterator[int]:
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | flags)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
 
 
 def _keep_reserve(directory: str, size_bytes: int) -> None:

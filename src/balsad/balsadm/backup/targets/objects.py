@@ -358,7 +358,7 @@ class ObjectTarget:
             self._store = self._make(**self._options)
             self._delete_batch(names)
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, *, is_new: bool = False) -> None:
         next(self.pages("claims/", ""), None)
 
     def _problem(self, error: Exception) -> Problem:

@@ -20,7 +20,7 @@ from functools import cache, cached_property
 from typing import Any, Final, TypeVar
 from urllib.parse import unquote, urlsplit
 
-from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, is_listed
+from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed
 from balsad.balsadm.base.files import PRIVATE_DIRECTORY, PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.cluster.members import why_unreachable
@@ -31,6 +31,8 @@ CONNECT_S: Final = 20
 ALIVE_S: Final = 15
 """Packing the next part takes a while: firewalls drop idle connections."""
 SYSTEM_KNOWN_HOSTS: Final = "/etc/ssh/ssh_known_hosts"
+_IMPATIENT_CALL_S: Final = 120
+"""A server whose disk hangs still responds to keepalives. One call may list the whole target."""
 _BLOCK_BYTES: Final = 4 << 20
 
 
@@ -46,12 +48,13 @@ def open_sftp(url: str, settings: Mapping[str, Any], _environ: object, *, patien
     return SftpTarget(url.strip(), settings, patient=patient)
 
 
-class SftpTarget:
+class SftpTarget(MountedTarget):
     """See `Target`. One connection, which is closed when the target is no longer used."""
 
     def __init__(self, url: str, settings: Mapping[str, Any], *, patient: bool = True) -> None:
         parts = urlsplit(url)
-        self.url = url
+        super().__init__(url)
+        self._call_s_max = None if patient else _IMPATIENT_CALL_S
         self.is_exclusive = True
         self._host = parts.hostname or ""
         self._directory = unquote(parts.path)
@@ -109,7 +112,7 @@ class SftpTarget:
         return await connection.start_sftp_client()
 
     def _wait(self, call: Coroutine[Any, Any, T]) -> T:
-        return asyncio.run_coroutine_threadsafe(call, self._loop).result()
+        return asyncio.run_coroutine_threadsafe(asyncio.wait_for(call, self._call_s_max), self._loop).result()
 
     def _run(self, work: Callable[[Any], Coroutine[Any, Any, T]]) -> T:
         """Run `work` with a connection. Raises Problem."""
@@ -160,6 +163,7 @@ class SftpTarget:
     async def _make_directories(self, client: Any, names: Sequence[str]) -> None:
         """Only below the target's own directory, which has to be there. Another thread may make the same ones."""
         path = self._directory
+        self.require_mounted(await client.listdir(path))
         for name in names:
             path = posixpath.join(path, name)
             try:
@@ -188,6 +192,8 @@ class SftpTarget:
     def list(self, prefix: str = "") -> Items:
         start = posixpath.dirname(prefix)
         items = self._run(lambda client: self._walk(client, start))
+        if not prefix:
+            self.require_mounted(item.name for item in items)
         return sorted((item for item in items if item.name.startswith(prefix)), key=lambda item: item.name)
 
     async def _walk(self, client: Any, directory: str) -> Items:
@@ -219,7 +225,7 @@ class SftpTarget:
 
         self._run(remove)
 
-    def check(self, *, is_new: bool = False, was_used: bool = False) -> None:
+    def check(self, *, is_new: bool = False) -> None:
         async def list_names(client: Any) -> list[str] | None:
             if is_new:
                 await client.makedirs(
@@ -230,8 +236,7 @@ class SftpTarget:
         names = self._run(list_names)
         if names is None:
             raise Problem("no-folder", path=self.url)
-        if was_used and not any(map(is_listed, names)):
-            raise Problem("target-empty", url=self.url)
+        self.require_mounted(names)
 
     def _at(self, name: str) -> str:
         return posixpath.join(self._directory, name) if name else self._directory

@@ -82,7 +82,7 @@ def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
         before = [base for base in stored.bases if base.revision <= revision]
         nearest = reach(before, segments, revision)
         # Between two full backups, revisions that no archiver stored are not a loss.
-        was_stored = stored.segments and stored.segments[0].first <= revision <= stored.segments_end
+        was_stored = stored.listed_segments and stored.listed_segments[0].first <= revision <= stored.segments_end
         is_newer = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
         if nearest is not None and (was_stored or is_newer):
             raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error

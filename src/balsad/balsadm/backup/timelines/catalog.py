@@ -10,10 +10,10 @@ from balsad.balsadm.backup.archive import Backup
 from balsad.balsadm.backup.changes.chain import NO_LIMIT, Base, Chain, Gap
 from balsad.balsadm.backup.changes.segment import Segment
 from balsad.balsadm.backup.changes.times import CLOCK_TOLERANCE_MS
-from balsad.balsadm.backup.manifest import Manifest
+from balsad.balsadm.backup.manifest import FILE_NAME, Manifest
 from balsad.balsadm.backup.timelines.anchor import Anchor
 from balsad.balsadm.backup.timelines.observations import AuthState, Delay, Observation
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline, legacy_id
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline, legacy_id, record_file
 from balsad.balsadm.base.problem import USAGE, Problem
 
 
@@ -50,6 +50,10 @@ class StoredTimeline:
     backups: tuple[Backup, ...] = ()
     """Newest first."""
     segments: tuple[Segment, ...] = ()
+    damaged_segments: tuple[Segment, ...] = ()
+    """They are not among `segments`."""
+    damaged_files: tuple[str, ...] = ()
+    """All its files that are recorded as damaged."""
     mark: int = 0
     entries: tuple[BackupEntry, ...] = ()
     changes_entry: int = 0
@@ -102,9 +106,14 @@ class StoredTimeline:
         return () if self.is_directory_shared else self.segments
 
     @property
+    def listed_segments(self) -> Sequence[Segment]:
+        """Intact or damaged, in order."""
+        return sorted([*self.segments, *self.damaged_segments]) if self.damaged_segments else self.segments
+
+    @property
     def segments_end(self) -> int:
         """The last revision that an archiver stored, even if its segment is missing now."""
-        return max([self.mark, *(segment.last for segment in self.segments)])
+        return max([self.mark, *(segment.last for segment in self.listed_segments)])
 
     @property
     def is_directory_lost(self) -> bool:
@@ -162,6 +171,12 @@ class StoredTimeline:
         return max(revisions)
 
     @property
+    def last_time_ms(self) -> int:
+        """When the cluster was last seen in this timeline."""
+        times = [seen.time_ms for seen in self.all_observations] + [own.time_ms for own in self.listed_segments]
+        return max([self.timeline.started_ms, *times])
+
+    @property
     def lost_backups(self) -> list[BackupEntry]:
         """Full backups whose manifest is missing or damaged."""
         names = {backup.name for backup in self.backups}
@@ -189,6 +204,7 @@ class StoredTimeline:
                 replace(backup, is_complete=False) if backup.name in damaged else backup for backup in self.backups
             ),
             segments=tuple(segment for segment in self.segments if segment not in broken),
+            damaged_segments=tuple(sorted({*self.damaged_segments, *broken})),
             mark=0 if self.is_directory_lost else self.segments_end,
         )
 
@@ -215,6 +231,13 @@ class ClusterHistory:
     def backups(self) -> list[Backup]:
         """Newest first."""
         return [backup for stored in reversed(self.timelines) for backup in stored.backups]
+
+    @property
+    def damaged_files(self) -> list[str]:
+        """The files that are known to be damaged, including those that may belong to another cluster."""
+        files = [file for stored in self.timelines for file in stored.damaged_files]
+        files += [f"{name}/{FILE_NAME}" for name in self.unassigned_manifests]
+        return sorted([*files, *map(record_file, self.damaged_records)])
 
     def branches(self) -> list[list[StoredTimeline]]:
         """The timelines, oldest first, split wherever the history provably changed."""

@@ -7,7 +7,7 @@ import os
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -15,7 +15,6 @@ from balsad.balsadm.backup.archive import Archive, Backup
 from balsad.balsadm.backup.changes.chain import Span
 from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S
 from balsad.balsadm.backup.changes.member import compare_events
-from balsad.balsadm.backup.changes.standby import is_elsewhere
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.generations import load_generation
 from balsad.balsadm.backup.guard_records import GuardRecord, read_guards, without_succeeded
@@ -34,10 +33,11 @@ from balsad.balsadm.backup.timelines.outcomes import (
     UnknownUsersError,
 )
 from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
+from balsad.balsadm.backup.timelines.recency import is_behind
 from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.timelines.selection import is_of_other_cluster, load_history, load_targets, newest_target
 from balsad.balsadm.backup.timelines.store import newest_anchor
-from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, addresses_of
+from balsad.balsadm.backup.timelines.timeline import DIVERGED
 from balsad.balsadm.backup.timelines.users import users_periods
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
@@ -127,6 +127,19 @@ class BackupHealth:
     """Backups that retention will remove."""
     guards: tuple[GuardRecord, ...] = ()
     findings: tuple[Finding, ...] = ()
+    history: ClusterHistory | None = field(default=None, repr=False, compare=False)
+
+    @property
+    def is_of_other_cluster(self) -> bool:
+        return any(finding.id == "backups-of-other-cluster" for finding in self.findings)
+
+    def is_better_than(self, other: BackupHealth) -> bool:
+        """Whether `restore latest` uses or offers this target, if `other` is the first."""
+        if self.is_of_other_cluster or other.is_of_other_cluster:
+            return not self.is_of_other_cluster
+        if bool(self.latest_revision) != bool(other.latest_revision):
+            return bool(self.latest_revision)
+        return self.history is not None and other.history is not None and is_behind(other.history, self.history)
 
 
 def backup_health(settings: BackupSettings, revision: int, archive: Archive | None = None) -> BackupHealth:
@@ -137,7 +150,7 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
 
     def read() -> tuple[ClusterHistory, BackupHealth]:
         history = load_history(settings, archive)
-        if history.current is not None and is_elsewhere(history.current, _identity(settings)):
+        if is_of_other_cluster(settings, history):
             return history, _of_other_cluster(history, assess(history, 0, time.time(), keys=keys))
         return history, assess(history, revision, time.time(), is_target_full=is_full, keys=keys, max_lag_s=max_lag_s)
 
@@ -155,6 +168,19 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
     health = replace(health, expiring=frozenset(backup.name for backup in expiring))
     health = _with_newest_segment(settings, archive, history, _with_key_state(settings, health))
     return _with_guards(settings, archive, health)
+
+
+def best_health(settings: BackupSettings, revision: int) -> BackupHealth:
+    """The health of the target that `restore latest` uses. Raises Problem if all targets fail."""
+    each, healths, problems = settings.each_target(), [], []
+    for own in each:
+        try:
+            healths.append(backup_health(own, revision, own.recent_archive(patient=len(each) == 1)))
+        except Problem as problem:
+            problems.append(problem)
+    if not healths:
+        raise problems[0]
+    return healths[-1] if healths[-1].is_better_than(healths[0]) else healths[0]
 
 
 def _overtaken_timeline(
@@ -179,13 +205,6 @@ def _overtaken_timeline(
 def _end_ms(stored: StoredTimeline) -> int:
     point = furthest(stored)
     return (point and point.time_ms) or stored.timeline.started_ms
-
-
-def _identity(settings: BackupSettings) -> ClusterIdentity:
-    session = settings.session
-    members = (member for record in session.recorded[-1:] for member in record.members)
-    urls = [*session.connection.endpoints, *(url for member in members for url in member.client_urls)]
-    return ClusterIdentity(session.connection.name, session.recorded_id, addresses_of(urls))
 
 
 def _of_other_cluster(history: ClusterHistory, health: BackupHealth) -> BackupHealth:
@@ -275,7 +294,7 @@ def copy_failure(health: BackupHealth, now: float) -> Finding | None:
 
 def stored_revision(settings: BackupSettings) -> int:
     """The highest revision of the current timeline that can be restored; 0 if there is none. Raises Problem."""
-    current = load_history(settings, settings.recent_archive(patient=False)).current
+    current = newest_target(load_targets(settings, patient=False).readable).history.current
     point = furthest(current) if current else None
     return point.revision if point else 0
 
@@ -310,7 +329,9 @@ def assess(
 
     `keys` are the public keys that can be decrypted, if they are known. Backups for others promise nothing.
     """
-    health = BackupHealth(cluster=history.name, target=history.url, revision=revision, is_target_full=is_target_full)
+    health = BackupHealth(
+        cluster=history.name, target=history.url, revision=revision, is_target_full=is_target_full, history=history
+    )
     current = history.current
     if current is None:
         return replace(health, findings=tuple(_findings(history, health, now)))
@@ -330,8 +351,9 @@ def assess(
     stored_revision, stored_ms = current.timeline.start_revision, current.timeline.started_ms
     if point:
         stored_revision, stored_ms = point.revision, point.time_ms
-    elif current.segments:  # They are still being stored, although no full backup is usable.
-        stored_revision, stored_ms = max((segment.last, segment.time_ms) for segment in current.segments)
+    if point is None or current.damaged_segments:  # Segments that cannot be restored are still stored in time.
+        ends = [(segment.last, segment.time_ms) for segment in current.listed_segments]
+        stored_revision, stored_ms = max([(stored_revision, stored_ms), *ends])
     lag_revisions = max(0, revision - stored_revision)
     is_reset = current.timeline.is_emptied and revision < current.timeline.parent_revision
     health = replace(
@@ -343,7 +365,7 @@ def assess(
         timelines=summaries,
         latest_revision=latest_revision,
         latest_refusal=refusal,
-        is_continuous=any(stored.segments for stored in history.timelines[-2:]),
+        is_continuous=any(stored.listed_segments for stored in history.timelines[-2:]),
         continuous_range=_continuous_range(current, summaries[-1]),
         other_key_backup=other_key,
         lag_revisions=lag_revisions,
@@ -423,6 +445,7 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         yield finding("backup-target-full", "error", "balsadm backup prune", url=health.target)
     current = history.current
     if current is None:
+        yield from damage_findings(history)
         return
     if health.is_cluster_behind and _is_continued_elsewhere(history, health.revision):
         fields = {"state": "elsewhere", "addresses": ", ".join(current.timeline.addresses), "saved": current.reached}
@@ -451,12 +474,19 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
     for name in health.failed_verifications[:1]:
         failed = finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
         yield replace(failed, otherwise="balsadm backup run")
+    yield from damage_findings(history)
     if health.is_lagging:
         since = format_local_time(health.stored_ms / 1000)
         yield finding("changes-behind", "warning", PROTECT, count=health.lag_revisions, since=since)
     if (new := health.new_timeline) is not None:
         fields = {"timeline": new.label, "cause": new.reason, "time": format_local_time(new.started_ms / 1000)}
         yield finding("timeline-started", "info", "balsadm backup list", **fields)
+
+
+def damage_findings(history: ClusterHistory) -> Iterator[Finding]:
+    if files := history.damaged_files:
+        facts = {"count": len(files), "file": files[0], "url": redact(history.url)}
+        yield Finding(id="backup-damaged", about=history.name, remedy="balsadm backup verify --all", facts=facts)
 
 
 def whole_seconds(span: Span) -> dict[str, str]:

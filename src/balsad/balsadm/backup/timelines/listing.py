@@ -26,6 +26,7 @@ from typing import Final
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.changes.segment import FOLDER, Segment, parse_name
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.damage import DAMAGE
 from balsad.balsadm.backup.manifest import Manifest
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target, descending, list_after, list_pages, of_descending
 
@@ -54,6 +55,7 @@ def list_needed(archive: Archive) -> list[Item]:
     items = listing.run()
     archive.items, archive.skipped = items, frozenset(listing.starts)
     archive.metadata.refresh(items)
+    archive.damage.refresh(items)
     return items
 
 
@@ -137,6 +139,7 @@ class _Listing:
         """The usable full backups. Their names sort before everything that is skipped."""
         if self._manifests is None:
             self._archive.metadata.refresh(self._items, is_partial=True)
+            self._archive.damage.refresh(self._archive.target.list(DAMAGE))
             self._manifests = [own.manifest for own in self._archive.read_backups(self._items) if own.is_usable]
         return self._manifests
 

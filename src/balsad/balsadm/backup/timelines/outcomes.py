@@ -72,6 +72,8 @@ class Refusal(Problem):
     def __init__(self, id: str, alternative: RestorePoint | None, **facts: object) -> None:
         super().__init__(id, code=REFUSED, **facts, advice="")
         self.alternative = alternative
+        self.target = ""
+        """The URL of the target that has the alternative, if that is the second one."""
 
 
 class UnconfirmedTimeError(Refusal):

@@ -88,9 +88,14 @@ def _named(stored: StoredTimeline, request: Request) -> RestorePoint:
     return point
 
 
-def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
+def latest_timeline(history: ClusterHistory) -> StoredTimeline:
+    """The timeline whose end is `latest`. The history must have one."""
     with_data = [stored for stored in history.timelines if _has_own_state(history, stored)]
-    selected = (with_data or history.timelines)[-1]
+    return (with_data or history.timelines)[-1]
+
+
+def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
+    selected = latest_timeline(history)
     point = _end(history, selected, request)
     if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
         raise Refusal("timeline-record-damaged", point, timeline=newer[-1], url=history.url)

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 
 from balsad.balsadm.backup.archive import Archive
 from balsad.balsadm.backup.timelines.anchor import Break, make_anchor
-from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
 from balsad.balsadm.backup.timelines.store import create_timeline, load_catalog, plan_timeline
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason
 
@@ -47,7 +47,7 @@ def record_restore(
             return  # The target has nothing of this cluster, or an archiver was faster.
         anchor = make_anchor(revision, {})
         # The members are stopped, so this machine's clock cannot be compared with theirs.
-        started_ms = max(now_ms, _last_time_ms(history.timelines[-1]))
+        started_ms = max(now_ms, history.timelines[-1].last_time_ms)
         planned = plan_timeline(history, cluster, Break(Reason.CLUSTER_ID), anchor, started_ms)
         planned = replace(
             planned,
@@ -58,11 +58,6 @@ def record_restore(
         )
         if create_timeline(archive.target, catalog, planned, anchor):
             return
-
-
-def _last_time_ms(stored: StoredTimeline) -> int:
-    times = [seen.time_ms for seen in stored.all_observations] + [segment.time_ms for segment in stored.segments]
-    return max([stored.timeline.started_ms, *times])
 
 
 def _replaced_history(catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory | None:

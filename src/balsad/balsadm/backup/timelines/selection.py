@@ -1,15 +1,20 @@
-"""The timelines of the cluster that a command selects."""
+"""The timelines of the cluster that a command selects, in one target or in all."""
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
-from balsad.balsadm.backup.archive import LATEST, Archive, Backup
+from balsad.balsadm.backup.archive import LATEST, Archive, Backup, Scope
+from balsad.balsadm.backup.changes.standby import is_elsewhere
+from balsad.balsadm.backup.damage import DAMAGE
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
+from balsad.balsadm.backup.timelines.recency import is_behind
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.redaction import redact
 
 
 def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory:
@@ -70,3 +75,84 @@ def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[
         if archive.damaged:
             raise Problem("manifest-altered", name=archive.damaged[0], url=archive.target.url)
     raise Problem("no-such-backup", code=USAGE, name=name or LATEST, url=archive.target.url)
+
+
+def is_of_other_cluster(settings: BackupSettings, history: ClusterHistory) -> bool:
+    """Whether the newest backups under the cluster's name have another cluster ID and other hosts."""
+    session = settings.session
+    members = (member for record in session.recorded[-1:] for member in record.members)
+    urls = [*session.connection.endpoints, *(url for member in members for url in member.client_urls)]
+    cluster = ClusterIdentity(session.connection.name, session.recorded_id, addresses_of(urls))
+    return history.current is not None and is_elsewhere(history.current, cluster)
+
+
+# ---- all targets
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class TargetHistory:
+    """What one target has of the cluster."""
+
+    settings: BackupSettings
+    archive: Archive
+    history: ClusterHistory
+    named: Backup | None = None
+    """The backup that the command names."""
+
+    @property
+    def url(self) -> str:
+        return redact(self.settings.text("target") or self.archive.target.url)
+
+    def is_behind(self, other: TargetHistory) -> bool:
+        if self.history.timelines and other.history.timelines:
+            is_foreign = is_of_other_cluster(self.settings, self.history)
+            if is_foreign != is_of_other_cluster(other.settings, other.history):
+                return is_foreign
+        return is_behind(self.history, other.history)
+
+
+@dataclass(frozen=True, slots=True)
+class Targets:
+    """The targets of a command, in the order of the cluster file."""
+
+    readable: list[TargetHistory]
+    """At least one."""
+    problems: dict[str, Problem]
+    """By URL: why the others cannot be read, or that they lack the named backup."""
+
+
+def load_targets(
+    settings: BackupSettings, name: str = LATEST, *, scope: Scope | None = None, patient: bool = True
+) -> Targets:
+    """Read the catalog of each target. Raises Problem if none can be read, or none has the backup `name`.
+
+    Without `scope`, each is read as its `recent_archive`.
+    """
+    each = settings.each_target()
+    readable, problems = [], {}
+    for own in each:
+        try:
+            if patient and len(each) > 1:
+                require_response(own)
+            archive = Archive(own.target(patient=patient), scope) if scope else own.recent_archive(patient=patient)
+            if name in ("", LATEST):
+                readable.append(TargetHistory(own, archive, load_history(own, archive)))
+            else:
+                readable.append(TargetHistory(own, archive, *find_backup(own, archive, name)))
+        except Problem as problem:
+            if problem.id == "several-backups":
+                raise
+            problems[redact(own.text("target"))] = problem
+    if not readable:
+        raise min(problems.values(), key=lambda problem: problem.id == "no-such-backup")
+    return Targets(readable, problems)
+
+
+def require_response(settings: BackupSettings) -> None:
+    """Make one small request with a short time limit, before patient ones. Raises Problem."""
+    settings.target(patient=False).list(DAMAGE)
+
+
+def newest_target(targets: Sequence[TargetHistory]) -> TargetHistory:
+    """The first one that is not behind another."""
+    return min(targets, key=lambda target: any(target.is_behind(other) for other in targets if other is not target))

@@ -44,7 +44,7 @@ from balsad.balsadm.backup.timelines.catalog import (
 )
 from balsad.balsadm.backup.timelines.listing import list_needed
 from balsad.balsadm.backup.timelines.observations import Delay, Observation, Record, parse_record
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline, record_file
 from balsad.balsadm.base.plain import of_plain
 
 TIMELINES: Final = "timelines/"
@@ -62,6 +62,7 @@ _NEW_BACKUPS_MAX: Final = 2
 def load_catalog(archive: Archive) -> Catalog:
     """Read the catalog: one listing, and one request for each small file that is not cached."""
     target = archive.target
+    archive.damaged = []
     items = list_needed(archive)
     entries = _entries(items)
     backups = archive.read_backups(items)
@@ -112,7 +113,7 @@ def load_catalog(archive: Archive) -> Catalog:
     assigned = {entry.name for stored in timelines for entry in stored.entries}
     return Catalog(
         url=target.url,
-        timelines=timelines,
+        timelines=tuple(_with_damage(archive, stored) for stored in timelines),
         next_sequence=max([0, *numbers, *known]) + 1,
         directories=frozenset({*directories, *(stored.timeline.directory for stored in timelines)}),
         unassigned_manifests=tuple(sorted(set(archive.damaged) - assigned)),
@@ -120,16 +121,41 @@ def load_catalog(archive: Archive) -> Catalog:
     )
 
 
-def _record_name(sequence: int) -> str:
-    return f"{TIMELINES}{sequence:08}.json"
+def _with_damage(archive: Archive, stored: StoredTimeline) -> StoredTimeline:
+    """Apply the records of damaged files to a timeline."""
+    if not archive.damage.files:
+        return stored
+    directory = f"{FOLDER}{stored.timeline.directory}/"
+    backups = {backup.name for backup in stored.backups} | {entry.name for entry in stored.entries}
+    prefixes = (directory, record_file(stored.timeline.sequence), *(f"{name}/" for name in backups))
+    sizes = {item.name: item.size for item in archive.items if item.name in archive.damage.files}
+    files = []
+    for file in sorted(file for file in archive.damage.files if file.startswith(prefixes)):
+        segment = parse_name(file.removeprefix(directory), sizes.get(file, 0))
+        if file in sizes:
+            files.append(file)
+            stored = stored.without((), [segment] if segment else [])
+        elif segment and stored.timeline.directory in archive.skipped:
+            # A row of a summary stands in for the segment. Only the revisions after the damage remain of it.
+            rows = [row for row in stored.segments if not row.size and row.first <= segment.first <= row.last]
+            rests = [replace(row, first=segment.last + 1) for row in rows if row.last > segment.last]
+            stored = replace(stored, segments=tuple(sorted({*stored.segments, *rests} - set(rows))))
+            files += [file] if rows else []
+    return replace(stored, damaged_files=tuple(files))
 
 
 def _read_record(archive: Archive, sequence: int) -> tuple[Timeline, Anchor] | None:
-    try:
-        fields = decode_checksummed(archive.metadata.get(_record_name(sequence)) or b"", FORMAT)
-        return of_plain(Timeline, fields), of_plain(Anchor, fields.get("anchor"))
-    except ValueError:
+    name = record_file(sequence)
+    if (data := archive.metadata.get(name)) is None:
         return None
+    try:
+        fields = decode_checksummed(data, FORMAT)
+        record = of_plain(Timeline, fields), of_plain(Anchor, fields.get("anchor"))
+    except ValueError:
+        archive.damage.add(name)
+        return None
+    archive.damage.discard(name)
+    return record
 
 
 def _entries(items: Iterable[Item]) -> dict[str, list[BackupEntry]]:
@@ -277,7 +303,7 @@ def create_timeline(target: Target, catalog: Catalog, planned: Timeline, anchor:
 def write_record(target: Target, timeline: Timeline, anchor: Anchor) -> bool:
     """Returns False if the timeline's sequence number has a record."""
     data = encode_checksummed({**asdict(timeline), "anchor": asdict(anchor)}, FORMAT)
-    return put_exclusive(target, _record_name(timeline.sequence), data)
+    return put_exclusive(target, record_file(timeline.sequence), data)
 
 
 def open_for_writing(target: Target, stored: StoredTimeline, identities: Sequence[Any] = ()) -> ChangeStore:
@@ -295,7 +321,7 @@ def record_name(target: Target, stored: StoredTimeline, name: str) -> None:
 
 def has_newer_timeline(target: Target, catalog: Catalog) -> bool:
     """Whether any cluster started a timeline after the catalog was read."""
-    return target.get(_record_name(catalog.next_sequence)) is not None
+    return target.get(record_file(catalog.next_sequence)) is not None
 
 
 def _entry_name(timeline_id: str, entry: BackupEntry) -> str:

@@ -103,6 +103,11 @@ class ClusterIdentity:
         return bool(self.addresses and other.addresses) and set(self.addresses).isdisjoint(other.addresses)
 
 
+def record_file(sequence: int) -> str:
+    """The file with a timeline's record."""
+    return f"timelines/{sequence:08}.json"
+
+
 def legacy_id(cluster: str, cluster_id: str) -> str:
     """The ID of the timeline of the backups that name none, for a cluster name and ID."""
     return "v1-" + hashlib.sha256(f"{cluster}\0{cluster_id}".encode()).hexdigest()[:8]

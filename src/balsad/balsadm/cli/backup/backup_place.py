@@ -7,14 +7,15 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.archive import LATEST, Archive
 from balsad.balsadm.backup.claims import probe_target
 from balsad.balsadm.backup.packing import can_decrypt
 from balsad.balsadm.backup.policy import identity_of, store_policy, stored_recipients
 from balsad.balsadm.backup.run import BackupOutcome
 from balsad.balsadm.backup.settings import KEEP, settings_of_flags
-from balsad.balsadm.backup.target_setup import report_capabilities, spool_of
+from balsad.balsadm.backup.target_setup import report_capabilities
 from balsad.balsadm.backup.targets import is_same_target
+from balsad.balsadm.backup.timelines.selection import load_targets
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.session import FAILURES
@@ -45,6 +46,17 @@ def for_each_target(context: Context, work: Callable[[Context], None]) -> None:
         output.result = result | {"copy": output.result}
 
 
+def holder_of(context: Context, name: str) -> Context:
+    """The context of the first target that has a named backup. Raises Problem."""
+    first, *others = context.each_target()
+    if not others or name.removeprefix("backup:") == LATEST:
+        return first
+    if not load_targets(context.backups, name).readable[0].settings.is_copy:
+        return first
+    context.output.say("backup.in-copy", url=redact(context.backups.copy_url))
+    return others[0]
+
+
 def check(context: Context) -> None:
     context.backups.identities()
     for_each_target(context, _check)
@@ -53,15 +65,19 @@ def check(context: Context) -> None:
 def _check(context: Context) -> None:
     """Write, read, list and remove a small file in the target, and report missing features."""
     archive = context.backups.archive()
-    target, spool = archive.target, spool_of(context.backups, archive)
-    target.check(is_new=spool.is_new)
+    target, spool = archive.target, context.backups.spool(archive.target.url)
+    try:
+        target.check(is_new=spool.is_new)
+    except Problem as problem:
+        if problem.id != "target-empty":
+            raise
+        spool.forget_used()  # Running this command confirms that an empty target is intended.
+        context.output.find("empty-target-accepted", url=redact(target.url))
     if path := context.flag("identity"):
         recipients = context.backups.recipients() or stored_recipients(archive, identity_of(context.backups))
         if not can_decrypt(recipients, path):
             raise Problem("other-key", path=path, recipients=", ".join(recipients))
     capabilities = probe_target(target, datetime.now(UTC))
-    # Running this command confirms that an empty target is intended.
-    spool.forget_used()
     context.output.result.update(
         target=target.url, exclusive=capabilities.is_exclusive, removes=not capabilities.delete_error
     )

@@ -1,4 +1,4 @@
-"""`balsadm backup run|list|show|verify|prune`."""
+"""`balsadm backup run|list|show|prune`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from functools import partial
 
 from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.claims import OtherRunner
@@ -27,21 +26,19 @@ from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progres
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.source import Source
-from balsad.balsadm.backup.target_setup import check_new_target, is_target_full, spool_of
+from balsad.balsadm.backup.target_setup import check_new_target, is_target_full
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
 from balsad.balsadm.backup.timelines.health import assess, cluster_revision
 from balsad.balsadm.backup.timelines.selection import find_backup, select_history
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
-from balsad.balsadm.backup.verify import drill_backup, recording_damage
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
-from balsad.balsadm.cli.backup.changes import print_timelines, verify_changes, verify_latest, verify_segments
-from balsad.balsadm.cli.backup.snapshots import print_snapshots, selected_snapshot, verify_snapshot
+from balsad.balsadm.cli.backup.changes import print_timelines
+from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import FAILURES
@@ -102,7 +99,7 @@ def _back_up(context: Context, once_per_s: int) -> None:
 
 
 def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be_own: bool) -> BackupOutcome:
-    session, spool = context.session, spool_of(context.backups, archive)
+    session, spool = context.session, context.backups.spool(archive.target.url)
     try:
         check_new_target(context.output, archive, spool)
         source = Source(session.client, session.loop, session.timeout_s, page_tls(session.connection))
@@ -128,6 +125,9 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
             spool.set_target_full(is_full=True)
         raise
     spool.set_target_full(is_full=False)
+    for member in sorted(source.outvoted):
+        remedy = command_line("balsadm", "recover", "member", member)
+        context.output.find("member-outvoted", about=member, remedy=remedy)
     return outcome
 
 
@@ -395,7 +395,7 @@ def _row(context: Context, backup: Backup, now: datetime) -> tuple[str, ...]:
 
 def show(context: Context) -> None:
     context.ignore_flags("identity", because=context.name)
-    archive = context.backups.recent_archive()
+    archive = backup_place.holder_of(context, context.args[0]).backups.recent_archive()
     _, backup = find_backup(context.backups, archive, context.args[0])
     manifest = backup.manifest
     verification = archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") if backup.verdicts else None
@@ -409,6 +409,8 @@ def show(context: Context) -> None:
     context.output.table(("field", "value"), [("backup", f"{archive.target.url.rstrip('/')}/{backup.name}"), *rows])
     context.output.line()
     context.output.say(f"backup.state-{backup.state}")
+    for file in backup.damaged_files:
+        context.output.say("finding.file-damaged", file=f"{backup.name}/{file}", url=archive.target.url)
     if verification is not None:
         context.output.table(("field", "value"), _verdict_rows(verification))
     context.output.line()
@@ -439,75 +441,10 @@ def by_hand(packed: Sequence[str]) -> str:
     return f"{read} | {unpack} > snapshot.db"
 
 
-# ---- verify and prune
-
-
-def verify(context: Context) -> None:
-    """Check a backup's parts and its timeline's segments; with --restore-test or --read-all, also restore it."""
-    name = context.args[0] if context.args else "latest"
-    if name == "backup:latest":
-        name = "latest"
-    if name in ("", "backup:", "file:"):
-        raise Problem("empty-value", code=USAGE, name="BACKUP")
-    try:
-        snapshot = "" if name == "latest" else selected_snapshot(context, name)
-        if not snapshot:
-            _verify_backup(context, name)
-            return
-    except Problem as problem:
-        if problem.id != "no-such-backup" or name != "latest" or not (snapshot := selected_snapshot(context, name)):
-            raise
-    verify_snapshot(context, snapshot)
-
-
-def _verify_backup(context: Context, name: str) -> None:
-    archive = context.backups.recent_archive(accepts_summary=False)
-    history, backup = find_backup(context.backups, archive, name)
-    stored = history.timeline_of(backup.name)
-    assert stored is not None
-    if context.flags.on("changes"):
-        context.reject_flags("restore-test", "read-all", because="--changes")
-        context.output.result.update(name=backup.name, drilled=True, parts=0)
-        verify_changes(context, archive, stored, backup)
-        return
-    identities = context.backups.identities()
-    archive.check_contents(backup)
-    is_drill = context.flags.on("restore-test") or context.flags.on("read-all")
-    context.output.result.update(name=backup.name, drilled=is_drill, parts=len(backup.manifest.parts))
-    if is_drill:
-        _drill(context, archive, backup, identities)
-        history, _ = find_backup(context.backups, archive, name)
-    else:
-        with (
-            context.output.progress("restore.progress", backup.manifest.file.size) as meter,
-            recording_damage(archive, backup, datetime.now(UTC)),
-        ):
-            archive.read(backup, identities, None, meter.advance)
-        context.output.say("backup.verified", name=backup.name, parts=len(backup.manifest.parts))
-        if backup.state == "failed":
-            remedy = f"balsadm backup show {backup.name}"
-            context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)
-    verify_segments(context, archive, stored)
-    if name == "latest":
-        verify_latest(context, archive, history, backup)
-
-
-def _drill(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
-    expect = context.backups.table.get("expect", {})
-    read_all, now = context.flags.on("read-all"), datetime.now(UTC)
-    warn = partial(context.output.find, "verification-not-stored", about=backup.name, url=archive.target.url)
-    with scratch_dir(os.environ, "drills") as scratch:
-        verdict, failures = drill_backup(
-            archive, backup, identities, scratch, expect=expect, read_all=read_all, now=now, on_read_only=warn
-        )
-    context.output.result["keys"] = verdict.keys
-    context.output.find_errors(failures, backup.name)
-    if not failures:
-        context.output.say("backup.drilled", name=backup.name, keys=verdict.keys)
+# ---- prune
 
 
 def prune(context: Context) -> None:
-    context.ignore_flags("identity", because=context.name)
     backup_place.for_each_target(context, _prune)
 
 
@@ -515,12 +452,14 @@ def _prune(context: Context) -> None:
     archive = Archive(context.backups.target(), EVERYTHING)
     keep, now = context.backups.keep(), datetime.now(UTC)
     history = _prunable(context, load_catalog(archive))
+    if not context.selects_copy and not any(backup.manifest.recipients for backup in history.backups):
+        context.ignore_flags("identity", because=context.name)
     generation = load_generation(archive.target, context.session.connection.name, archive.items)
     generation.require_current(own_table(context.backups), archive.target.url)
     expired = expired_backups(history, keep, now)
     unreadable: dict[str, Problem] = {}
     if not context.flags.on("dry-run"):
-        expired, unreadable = remove_expired_backups(archive, history, expired, now)
+        expired, unreadable = remove_expired_backups(archive, history, expired, _keys_at_hand(context))
     kept = {backup.name for backup in history.backups} - {backup.name for backup in expired}
     context.output.result.update(kept=sorted(kept), removed=[backup.name for backup in expired])
     context.output.table(
@@ -532,13 +471,19 @@ def _prune(context: Context) -> None:
         context.output.say("backup.would-prune", kept=len(kept), removed=len(expired))
         return
     history, before_ms = _prunable(context, load_catalog(archive)), int((now - keep.changes).timestamp() * 1000)
-    unreadable = unreadable or check_before_segments_expire(archive, history, before_ms, now, set())
+    unreadable = unreadable or check_before_segments_expire(archive, history, before_ms, set())
     _report_unreadable(context, unreadable, "error")
     if not unreadable:
         remove_expired_segments(archive.target, history, before_ms)
     incomplete = archive.remove_incomplete(now)
     context.output.result["leavings"] = incomplete
     context.output.say("backup.pruned", kept=len(kept), removed=len(expired), leavings=incomplete)
+
+
+def _keys_at_hand(context: Context) -> list[object]:
+    with suppress(Problem):  # The secret key need not be on this machine.
+        return context.backups.identities()
+    return []
 
 
 def _prunable(context: Context, catalog: Catalog) -> ClusterHistory:

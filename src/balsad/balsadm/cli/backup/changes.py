@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import zip_longest
 
 from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.timelines.health import (
     BackupHealth,
@@ -33,7 +33,7 @@ from balsad.balsadm.invocation.context import Context
 _RANGES_SHOWN = 3
 
 
-def print_timelines(context: Context, clusters: Sequence[BackupHealth]) -> None:
+def print_timelines(context: Context, clusters: Sequence[BackupHealth], *, shows_all: bool = False) -> None:
     """Each timeline with the revisions and times that it can restore."""
     summaries = [summary for health in clusters for summary in health.timelines]
     context.output.result["timelines"] = [_fields(summary) for summary in summaries]
@@ -42,7 +42,8 @@ def print_timelines(context: Context, clusters: Sequence[BackupHealth]) -> None:
     columns = ["timeline", "started", "restorable-revisions", "restorable-times", "timeline-reason"]
     if len(clusters) > 1:
         columns.insert(1, "cluster")
-    rows = [[row[name] for name in columns] for summary in summaries for row in _rows(context, summary)]
+    shown = sys.maxsize if shows_all else _RANGES_SHOWN
+    rows = [[row[name] for name in columns] for summary in summaries for row in _rows(context, summary, shown)]
     if rows:
         context.output.line()
         context.output.table(columns, rows, header=True)
@@ -76,21 +77,21 @@ def _fields(summary: TimelineSummary) -> dict[str, object]:
     }
 
 
-def _rows(context: Context, summary: TimelineSummary) -> list[dict[str, str]]:
+def _rows(context: Context, summary: TimelineSummary, shown: int) -> list[dict[str, str]]:
     """A row for each range. Scheduled backups of a cluster that compacts have one range each; they get one row."""
     label = context.text("timeline.current", timeline=summary.label) if summary.is_current else summary.label
     head = {"timeline": label, "cluster": summary.cluster, "started": time_text(summary.started_ms)}
     head["timeline-reason"] = describe_reason(context, summary.reason)
     spans = summary.ranges
     revisions = [f"{span.first} - {span.last}" for span in spans] or [context.text("timeline.nothing")]
-    if len(spans) > _RANGES_SHOWN:
+    if len(spans) > shown:
         revisions = [context.text("timeline.ranges", count=len(spans), first=spans[0].first, last=spans[-1].last)]
     periods = [
         "{first} - {last}".format(**whole_seconds(span)) for span in summary.times if span.first_ms < span.last_ms
     ]
-    times = periods[-_RANGES_SHOWN:] or [context.text("timeline.backups-only") if spans else "-"]
-    if len(periods) > _RANGES_SHOWN:
-        times.insert(0, context.text("timeline.earlier-periods", count=len(periods) - _RANGES_SHOWN))
+    times = periods[-shown:] or [context.text("timeline.backups-only") if spans else "-"]
+    if len(periods) > shown:
+        times.insert(0, context.text("timeline.earlier-periods", count=len(periods) - shown))
     rows = []
     for revision_range, period in zip_longest(revisions, times, fillvalue=""):
         rows.append({**head, "restorable-revisions": revision_range, "restorable-times": period})
@@ -120,20 +121,21 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
 
 def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) -> None:
     """Read all segments of a timeline. Raises Problem."""
-    from balsad.balsadm.backup.changes.verification import damaged_segments, missing_segments
+    from balsad.balsadm.backup.changes.verification import check_segments, missing_segments
 
-    if not stored.segments:
+    segments = stored.listed_segments
+    if not segments:
         return
-    store = ChangeStore(archive.target, stored.timeline.directory, context.backups.identities())
-    failures, unread = damaged_segments(store, stored.segments)
+    with context.output.progress("restore.progress", sum(segment.size for segment in segments)) as meter:
+        failures, unread = check_segments(archive, stored, context.backups.identities(), meter.advance)
     failures += missing_segments(stored)
     if unread:
         context.output.find("segments-other-key", count=len(unread), first=unread[0].first, last=unread[-1].last)
-    context.output.result["changes"] = len(stored.segments)
+    context.output.result["changes"] = len(segments)
     context.output.find_errors(failures)
     if not failures and not unread:
-        first, last = stored.segments[0].first, stored.segments_end
-        context.output.say("changes.verified", count=len(stored.segments), first=first, last=last)
+        first, last = segments[0].first, stored.segments_end
+        context.output.say("changes.verified", count=len(segments), first=first, last=last)
 
 
 def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, backup: Backup) -> None:

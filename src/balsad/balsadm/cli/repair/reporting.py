@@ -65,5 +65,7 @@ def say_backups(context: Context, began: float) -> None:
     elif guard:
         ago = output.text.ago(timedelta(seconds=time.time() - guard.time))
         output.say("recover.backups-unconfirmed", host=guard.host, ago=ago)
+    elif running := [record for record in records if record.is_running(time.time())]:
+        output.say("recover.backups-interrupted", host=running[0].host, command=status)
     else:
         output.say("recover.backups-unknown")

@@ -56,6 +56,7 @@ FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
     **_from_target("backup-target-full", explains=(*_OF_STALE_BACKUPS, "guard-failing", "guard-lost")),
     **_from_target("backup-verification-failed", explains=("latest-not-restorable", "backup-unproven")),
     **_from_target("latest-not-restorable"),
+    **_from_target("backup-damaged"),
     **_from_target("changes-behind"),
     # It may be the only sign of a restore by someone else.
     **_from_target("timeline-started", alerting=Alerting.ALSO_AS_INFO, explains=("latest-not-restorable",)),
@@ -159,7 +160,7 @@ CHECKS: Final[dict[str, Check]] = {
         explains=("timeline-started", "latest-not-restorable", "changes-behind", "data-elsewhere"),
     ),
     "backup-target-unreachable": Check(
-        recovery.backup_target_unreachable, (BACKUPS,), severity=WARNING, in_status=True, explains=_OF_STALE_BACKUPS
+        recovery.backup_target_unreachable, (BACKUPS,), in_status=True, explains=_OF_STALE_BACKUPS
     ),
     **FROM_BACKUP_TARGET,
     "no-backup": Check(

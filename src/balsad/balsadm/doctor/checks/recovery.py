@@ -34,6 +34,10 @@ def backup_unproven(facts: Facts) -> Iterator[Finding]:
 
 
 def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
+    """It is an error if the target's directory has lost the backups, and otherwise a warning."""
+    if unmounted := from_backup_target("backup-target-unreachable")(facts):
+        yield from unmounted
+        return
     for unread in facts.unread:
         if unread.source == "backups" and unread.is_fault:
             fields = {"target": unread.about, "reason": unread.reason}

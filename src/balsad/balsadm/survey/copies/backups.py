@@ -17,7 +17,8 @@ from balsad.balsadm.backup.timelines.anchor import Anchor
 from balsad.balsadm.backup.timelines.by_revision import furthest
 from balsad.balsadm.backup.timelines.catalog import StoredTimeline
 from balsad.balsadm.backup.timelines.outcomes import RestorePoint
-from balsad.balsadm.backup.timelines.selection import load_history
+from balsad.balsadm.backup.timelines.recency import counterpart
+from balsad.balsadm.backup.timelines.selection import TargetHistory, load_targets, newest_target
 from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, addresses_of
 from balsad.balsadm.base.problem import Problem
@@ -43,22 +44,45 @@ class BackupCopy:
 
 def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupCopy]:
     """Since balsadm's last rebuild. Each has the relation that the target itself records. Raises Problem."""
-    archive = settings.recent_archive(patient=False)
+    targets = load_targets(settings, patient=False).readable
+    for target in targets:
+        yield from _timelines_in(target, targets, facts)
+
+
+def _is_superseded(point: RestorePoint, target: TargetHistory, other: TargetHistory) -> bool:
+    """Whether another target has more of a timeline's history, or records that balsadm has replaced it."""
+    ended_ms = point.stored.last_time_ms
+    if any(own.timeline.is_restored and own.timeline.started_ms > ended_ms for own in other.history.timelines):
+        return True
+    same = counterpart(point.stored, target.history, other.history)
+    end = furthest(same) if same else None
+    if end is None or end.revision != point.revision:
+        return end is not None and end.revision > point.revision
+    return newest_target([other, target] if target.settings.is_copy else [target, other]) is other
+
+
+def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Facts) -> Iterator[BackupCopy]:
+    archive, others = target.archive, [other for other in targets if other is not target]
+    is_behind = any(target.is_behind(other) for other in others)
     own = addresses_of([*facts.endpoints, *(url for member in facts.members for url in member.client_urls)])
-    timelines = load_history(settings, archive).timelines[-_TIMELINES_MAX:]
+    timelines = target.history.timelines[-_TIMELINES_MAX:]
     for number, stored in enumerate(timelines, 1):
         later, point = timelines[number:], furthest(stored)
         if point is None or set(own).isdisjoint(stored.timeline.addresses or own):
             continue
+        if any(_is_superseded(point, target, other) for other in others):
+            continue
+        # A number would select the first target's timeline.
+        label = stored.timeline.id if others and target.settings.is_copy else stored.label
         if not any(successor.timeline.is_restored for successor in later):
             copy = DataCopy(
                 kind=CopyKind.BACKUP,
-                name=f"timeline:{stored.label}" if later else "latest",
+                name=f"timeline:{label}" if later or is_behind else "latest",
                 revision=point.revision,
                 written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
                 relation=_recorded_relation(point.revision, later[0], facts.now) if later else Relation.CONTAINED,
                 path=archive.target.url,
-                timeline=stored.label,
+                timeline=label,
             )
             anchor = newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
             yield BackupCopy(copy, anchor, archive, point)

@@ -273,8 +273,7 @@ def _sources(case: Case) -> list[DataCopy]:
         outdated = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.OUTDATED]
         others += [replace(copy, kind=CopyKind.UNLISTED) for copy in outdated if copy.revision > 1]
     others = [copy for copy in others if not copy.is_declined]
-    if facts.backup_health is not None and facts.restorable_revision:
-        health = facts.backup_health
+    if (health := facts.newest_backups) is not None and facts.restorable_revision:
         backup = DataCopy(kind=CopyKind.BACKUP, name="latest", revision=health.latest_revision)
         others.append(replace(backup, path=health.target, written_at=health.stored_ms / 1000))
     own = intact or damaged

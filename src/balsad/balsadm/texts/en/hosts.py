@@ -18,6 +18,7 @@ TEXTS: Final[dict[str, str]] = {
     "access.no-sudo": "the ssh user cannot read {path}, and sudo did not make it root",
     "problem.login-refused": "balsadm has no access to {host}, the host of {member} ({reason}). Nothing was changed. Make this test work, or run balsadm in a terminal if ssh or sudo must ask.",
     "recover.backups-unconfirmed": "Backups are not confirmed: the guard on {host} last reported {ago}. If that host is lost, run `balsadm protect` on another.",
+    "recover.backups-interrupted": "The guard on {host} has not resumed the backups yet. To check: {command}",
     "recover.backups-installed": "{unit} runs the backups. To check that they have resumed: {command}",
     "recover.backups-work": "Backups continue: the guard on {host} is active.",
     "recover.backups-unread": "The backups could not be checked ({reason}). To check them: {command}",

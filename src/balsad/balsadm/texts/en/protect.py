@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "sheet.keep-setup": "- etcd's configuration, certificates and CA, which are not in the backups",
     "sheet.keep-kubernetes": "- if it stores Kubernetes: the API server's encryption keys (its encryption-provider-config), and /etc/kubernetes/pki (kubeadm), /var/lib/rancher/*/server/token (k3s, RKE2), /var/lib/k0s/pki (k0s) or the machine secrets (Talos)",
     "sheet.prepare": "If everything is lost, install etcd on the members' hosts as it was, and leave it stopped.\nInstall balsadm on one of them, and put the key back. Then run these commands there as root, with ssh\naccess to the other hosts. The first restores the cluster; the second resumes its backups.",
+    "sheet.newer": "One target may be behind the other. Before you restore, list both, and use the one whose current timeline has the\nlater restorable time.",
     "sheet.restore": "From {url}:",
     "sheet.at": "To restore an earlier state, replace `latest` with --at 'YYYY-MM-DD HH:MM:SS'. `balsadm backup list --target URL`\nshows the times. If the hosts have new addresses, add --members NAME=PEER-URL,... and change --endpoints.",
     "protect.copy-unread": "The second target {url} cannot be read. Give its settings with --copy-option, choose another with --copy, or pass --no-copy.",

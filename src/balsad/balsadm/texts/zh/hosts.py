@@ -18,6 +18,7 @@ TEXTS: Final[dict[str, str]] = {
     "access.no-sudo": "ssh 用户无法读取 {path}，也未能通过 sudo 成为 root",
     "problem.login-refused": "balsadm 无法访问 {member} 的主机 {host}（{reason}）。未做任何更改。请先让下面的测试命令成功；如果 ssh 或 sudo 需要询问，请在终端中运行 balsadm。",
     "recover.backups-unconfirmed": "备份状态未确认：{host} 上的 guard 最后一次报告是在 {ago}。如果该主机已丢失，请在另一台主机上运行 `balsadm protect`。",
+    "recover.backups-interrupted": "{host} 上的 guard 尚未恢复备份。检查：{command}",
     "recover.backups-installed": "备份由 {unit} 执行。检查备份是否已恢复：{command}",
     "recover.backups-work": "备份仍在继续：{host} 上的 guard 正在工作。",
     "recover.backups-unread": "无法检查备份（{reason}）。检查命令：{command}",

@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "sheet.keep-setup": "- etcd 的配置、证书和 CA，它们不在备份中",
     "sheet.keep-kubernetes": "- 如果它存储 Kubernetes：API server 的加密密钥（其 encryption-provider-config），以及 /etc/kubernetes/pki（kubeadm）、/var/lib/rancher/*/server/token（k3s、RKE2）、/var/lib/k0s/pki（k0s）或机器密钥（Talos）",
     "sheet.prepare": "如果一切都已丢失，请按原样在各成员的主机上安装 etcd，但不要启动。\n在其中一台上安装 balsadm，并放回密钥。然后在该主机上以 root 身份运行以下命令（需要能通过 ssh\n访问其他主机）。第一条命令恢复集群，第二条命令恢复备份任务。",
+    "sheet.newer": "两个备份目标中可能有一个已落后。恢复前请先分别列出，并使用当前时间线的可恢复时间更晚的那一个。",
     "sheet.restore": "从 {url} 恢复：",
     "sheet.at": "要恢复较早的状态，请把 `latest` 换成 --at 'YYYY-MM-DD HH:MM:SS'。`balsadm backup list --target URL`\n会显示可用的时间。如果主机地址已改变，请加上 --members NAME=PEER-URL,... 并修改 --endpoints。",
     "protect.copy-unread": "无法读取第二个备份目标 {url}。请用 --copy-option 给出其设置、用 --copy 另选一个，或加上 --no-copy。",

@@ -1,0 +1,133 @@
+"""`balsadm backup verify`."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import UTC, datetime
+from functools import partial
+
+from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
+from balsad.balsadm.backup.timelines.catalog import ClusterHistory
+from balsad.balsadm.backup.timelines.health import assess
+from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError
+from balsad.balsadm.backup.timelines.selection import find_backup, load_history, require_response
+from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.cli.backup import backup_place
+from balsad.balsadm.cli.backup.changes import print_timelines, verify_changes, verify_latest, verify_segments
+from balsad.balsadm.cli.backup.snapshots import selected_snapshot, verify_snapshot
+from balsad.balsadm.invocation.context import Context
+
+
+def verify(context: Context) -> None:
+    """Check a backup's parts and its timeline's segments; with --restore-test or --read-all, also restore it."""
+    if context.flags.on("all"):
+        context.reject_flags("restore-test", "read-all", "changes", "timeline", because="--all")
+        if context.args:
+            context.reject_flags("all", because=context.args[0])
+        backup_place.for_each_target(context, _verify_all)
+        return
+    name = context.args[0] if context.args else "latest"
+    if name == "backup:latest":
+        name = "latest"
+    if name in ("", "backup:", "file:"):
+        raise Problem("empty-value", code=USAGE, name="BACKUP")
+    try:
+        snapshot = "" if name == "latest" else selected_snapshot(context, name)
+        if not snapshot:
+            _verify_backup(backup_place.holder_of(context, name), name)
+            return
+    except Problem as problem:
+        if problem.id != "no-such-backup" or name != "latest" or not (snapshot := selected_snapshot(context, name)):
+            raise
+    verify_snapshot(context, snapshot)
+
+
+def _verify_backup(context: Context, name: str) -> None:
+    archive = context.backups.recent_archive(accepts_summary=False)
+    history, backup = find_backup(context.backups, archive, name)
+    stored = history.timeline_of(backup.name)
+    assert stored is not None
+    if context.flags.on("changes"):
+        context.reject_flags("restore-test", "read-all", because="--changes")
+        context.output.result.update(name=backup.name, drilled=True, parts=0)
+        verify_changes(context, archive, stored, backup)
+        return
+    identities = context.backups.identities()
+    archive.check_contents(backup)
+    is_drill = context.flags.on("restore-test") or context.flags.on("read-all")
+    context.output.result.update(name=backup.name, drilled=is_drill, parts=len(backup.manifest.parts))
+    if is_drill:
+        _drill(context, archive, backup, identities)
+    else:
+        with context.output.progress("restore.progress", backup.manifest.file.size) as meter:
+            archive.read(backup, identities, None, meter.advance)
+        context.output.say("backup.verified", name=backup.name, parts=len(backup.manifest.parts))
+        if replace(backup, damaged_files=()).state == "failed":
+            remedy = f"balsadm backup show {backup.name}"
+            context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)
+    verify_segments(context, archive, stored)
+    if name == "latest":
+        if is_drill or history.damaged_files:  # The verdict or a repair may have changed the catalog.
+            history, _ = find_backup(context.backups, archive, name)
+        verify_latest(context, archive, history, backup)
+        if not context.output.code:
+            _report_lost_backups(context, history, backup)
+
+
+def _drill(context: Context, archive: Archive, backup: Backup, identities: Sequence[object]) -> None:
+    expect = context.backups.table.get("expect", {})
+    read_all, now = context.flags.on("read-all"), datetime.now(UTC)
+    warn = partial(context.output.find, "verification-not-stored", about=backup.name, url=archive.target.url)
+    with scratch_dir(os.environ, "drills") as scratch:
+        verdict, failures = drill_backup(
+            archive, backup, identities, scratch, expect=expect, read_all=read_all, now=now, on_read_only=warn
+        )
+    context.output.result["keys"] = verdict.keys
+    context.output.find_errors(failures, backup.name)
+    if not failures:
+        context.output.say("backup.drilled", name=backup.name, keys=verdict.keys)
+
+
+def _report_lost_backups(context: Context, history: ClusterHistory, verified: Backup) -> None:
+    """A newer backup with a damaged or missing manifest is the one that `latest` should have meant."""
+    timelines = [history.find(context.flag("timeline"))] if context.flag("timeline") else history.timelines
+    lost = [entry.name for stored in timelines for entry in stored.lost_backups]
+    for name in (name for name in (*history.unassigned_manifests, *lost) if name > verified.name):
+        context.output.find("manifest-altered", severity="error", about=name, remedy="balsadm backup run")
+
+
+def _verify_all(context: Context) -> None:
+    """Read every file that one target retains of the cluster, then print what can be restored."""
+    from balsad.balsadm.backup.full_check import check_history
+
+    output, settings = context.output, context.backups
+    if settings.copy_url:
+        require_response(settings)
+    archive = Archive(settings.target(), EVERYTHING)
+    history = load_history(settings, archive)
+    if not (history.timelines or history.damaged_files):
+        raise Problem("no-such-backup", code=USAGE, name="latest", url=archive.target.url)
+    segments = [segment for stored in history.timelines for segment in stored.listed_segments]
+    size = sum(backup.manifest.file.size for backup in history.backups) + sum(segment.size for segment in segments)
+    with output.progress("restore.progress", size) as meter:
+        failures, unread = check_history(archive, history, settings.identities(), meter.advance)
+    output.find_errors(failures)
+    if unread:
+        fields = {"count": len(unread), "first": unread[0].first, "last": unread[-1].last}
+        output.find_errors([("segments-other-key", fields)])
+    parts = sum(len(backup.manifest.parts) for backup in history.backups)
+    output.result.update(target=archive.target.url, drilled=False, parts=parts)
+    output.say("backup.checked-all", backups=len(history.backups), segments=len(segments) - len(unread))
+    history, skipped = load_history(settings, archive), set(unread)
+    timelines = tuple(stored.without((), skipped.intersection(stored.segments)) for stored in history.timelines)
+    health = assess(replace(history, timelines=timelines), 0, time.time(), keys=settings.readable_keys())
+    refusal = health.latest_refusal
+    if refusal is not None and not unread and not isinstance(refusal, EmptiedClusterError):
+        output.find_errors([(refusal.id, refusal.facts)])
+    print_timelines(context, [health], shows_all=True)
+    output.result["changes"] = len(segments) - len(unread)  # `list` has the ranges under this name.

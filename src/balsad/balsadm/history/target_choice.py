@@ -1,0 +1,247 @@
+"""Which backup target serves a request. Without --target, every reader considers all of them here.
+
+    request          targets that may serve it
+    latest           those that are not behind another
+    --timeline       the first that has it, and others with the same history; for its end, those that reach furthest
+    a backup's name  the first that has it, and others whose backup of that name has the same revision
+    a revision       all, unless another shows that the cluster has used their revision numbers again
+    a time           all
+
+They are tried in the order of the cluster file, and the resolver decides within each. So only one is downloaded from,
+unless it turns out to be damaged. If none serves the request, the refusal offers the nearest point of any target.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, TypeVar
+
+from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.timelines.by_revision import furthest
+from balsad.balsadm.backup.timelines.catalog import StoredTimeline
+from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request, RestorePoint
+from balsad.balsadm.backup.timelines.recency import counterpart, is_abandoned
+from balsad.balsadm.backup.timelines.resolver import latest_timeline, resolve
+from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, is_of_other_cluster, newest_target
+from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.output.printer import Output
+
+T = TypeVar("T")
+_END_UNKNOWN: Final = (
+    *("timeline-record-damaged", "newer-manifest-damaged", "manifest-altered"),
+    *("loss-all-segments", "target-incomplete"),
+)
+"""Refusals that do not show how far a target reached."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Candidate:
+    target: TargetHistory
+    request: Request
+    """With this target's own backup name and timeline."""
+    is_outdated: bool = False
+    """Its answer is not the requested point, and is only offered as an alternative."""
+
+
+def from_best_target(
+    settings: BackupSettings,
+    output: Output,
+    targets: Targets,
+    request: Request,
+    use: Callable[[TargetHistory, Request], T],
+) -> T:
+    """The result of `use` for the first target that serves a request. Raises Problem, Refusal."""
+    if settings.for_copy() is None:
+        (only,) = targets.readable
+        return use(only, replace(request, backup=only.named.name if only.named else ""))
+    candidates = _candidates(targets.readable, request)
+    if _is_end(request):
+        _report_unknown_ends(output, targets)
+    problems = dict(targets.problems)
+    for candidate in (candidate for candidate in candidates if not candidate.is_outdated):
+        try:
+            if _is_end(request) and not request.timeline:
+                _refuse_emptied(candidate, candidates)
+            result = use(candidate.target, candidate.request)
+        except Problem as problem:
+            problems[candidate.target.url] = problem
+        else:
+            report_target(settings, output, candidate.target, problems)
+            return result
+    raise _best_refusal(output, candidates, problems)
+
+
+def _is_end(request: Request) -> bool:
+    return not (request.backup or request.revision) and request.time_ms is None
+
+
+def _candidates(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
+    if request.backup:
+        return _by_name(targets, request)
+    if request.timeline:
+        return _by_timeline(targets, request)
+    newest = newest_target(targets)
+    candidates = []
+    for target in targets:
+        is_outdated = target.is_behind(newest) and (_is_end(request) or _has_other_history(target, newest, request))
+        candidates.append(_Candidate(target, request, is_outdated))
+    if (time_ms := request.time_ms) is not None:
+        # A target that ends before the time would first wait for its archiver.
+        candidates.sort(key=lambda own: own.target.is_behind(newest) and _ends_before(own.target, time_ms))
+    return candidates
+
+
+def _has_other_history(target: TargetHistory, newest: TargetHistory, request: Request) -> bool:
+    if not target.history.timelines:
+        return True
+    if is_of_other_cluster(target.settings, target.history):
+        return not is_of_other_cluster(newest.settings, newest.history)
+    stored = latest_timeline(target.history)
+    is_ambiguous = request.time_ms is None or _ends_before(target, request.time_ms)
+    return is_ambiguous and is_abandoned(stored, newest.history)
+
+
+def _ends_before(target: TargetHistory, time_ms: int) -> bool:
+    return all(stored.last_time_ms < time_ms for stored in target.history.timelines)
+
+
+def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
+    """A name is a time, so both targets can have it. Their snapshots were taken separately."""
+    candidates, first = [], targets[0].named
+    for target in targets:
+        assert first is not None and target.named is not None
+        own, wanted = target.named.manifest, first.manifest
+        if (own.name, own.cluster, own.cluster_id) == (wanted.name, wanted.cluster, wanted.cluster_id):
+            is_other_point = own.revision != wanted.revision and not request.revision and request.time_ms is None
+            candidates.append(_Candidate(target, replace(request, backup=own.name), is_other_point))
+    return candidates
+
+
+def _by_timeline(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
+    selected: dict[TargetHistory, StoredTimeline] = {}
+    for owner in targets:
+        with ignored("no-such-timeline"):
+            selected[owner] = owner.history.find(request.timeline)
+            break
+    else:
+        return [_Candidate(newest_target(targets), request)]  # The resolver lists the timelines that exist.
+    for other in targets:
+        if other is not owner and (same := counterpart(selected[owner], owner.history, other.history)):
+            selected[other] = same
+    reached = max(stored.reached for stored in selected.values())
+    return [
+        _Candidate(target, replace(request, timeline=stored.label), _is_end(request) and stored.reached < reached)
+        for target, stored in selected.items()
+    ]
+
+
+def _refuse_emptied(candidate: _Candidate, candidates: Sequence[_Candidate]) -> None:
+    """Raises Refusal if only another target shows that the cluster had more data before it was emptied."""
+    for other in candidates:
+        outcome = _outcome(other.target, other.request)
+        if other is candidate or not isinstance(outcome, EmptiedClusterError) or outcome.alternative is None:
+            continue
+        own, emptied = latest_timeline(candidate.target.history), latest_timeline(other.target.history)
+        is_same = own.timeline.cluster_id == emptied.timeline.cluster_id
+        is_shorter = own.reached < outcome.alternative.revision or not other.is_outdated
+        if is_same and is_shorter and not is_abandoned(emptied, candidate.target.history):
+            if not isinstance(_outcome(candidate.target, candidate.request), EmptiedClusterError):
+                raise outcome
+
+
+def _outcome(target: TargetHistory, request: Request) -> RestorePoint | Problem:
+    """What the catalog alone says about a request without a time."""
+    try:
+        return resolve(target.history, request)
+    except Problem as problem:
+        return problem
+
+
+# ---- what the user is told
+
+
+def _best_refusal(output: Output, candidates: Sequence[_Candidate], problems: dict[str, Problem]) -> Problem:
+    """The refusal that loses least. The other targets are mentioned with their own reasons."""
+    tried = [problems[own.target.url] for own in candidates if not own.is_outdated]
+    best = max(tried, key=_offered_revision)
+    for url, problem in problems.items():
+        if problem.id == "no-such-backup" and candidates[0].request.backup:
+            _mention_other_points(output, url)
+        elif problem is not best:
+            output.note("restore.target-refused", url=url, reason=output.text.reason(problem.id, problem.facts))
+    for own in candidates:
+        if own.is_outdated and own.target.history.timelines:
+            _mention_other_points(output, own.target.url)
+            if isinstance(best, Refusal) and (point := _nearer_point(own, candidates, best)):
+                best = _offering(best, point)
+    if isinstance(best, Refusal) and best.alternative is not None:
+        timeline = best.alternative.stored.timeline
+        for own in candidates:
+            if own.target.settings.is_copy and any(one.timeline == timeline for one in own.target.history.timelines):
+                best.target = own.target.url
+    return best
+
+
+def _mention_other_points(output: Output, url: str) -> None:
+    command = output.advice(command_line("balsadm", "backup", "list", "--target", url))
+    output.note("restore.target-older", url=url, command=command)
+
+
+def _offered_revision(problem: Problem) -> int:
+    """-1 for a problem that is no refusal."""
+    if not isinstance(problem, Refusal):
+        return -1
+    return problem.alternative.revision if problem.alternative else 0
+
+
+def _nearer_point(outdated: _Candidate, candidates: Sequence[_Candidate], refusal: Refusal) -> RestorePoint | None:
+    """The end of a target that is behind, if that loses less than what a refusal offers."""
+    target, request = outdated.target, outdated.request
+    if not _is_end(request) or is_of_other_cluster(target.settings, target.history):
+        return None
+    stored = target.history.find(request.timeline) if request.timeline else latest_timeline(target.history)
+    point = furthest(stored)
+    if isinstance(refusal, EmptiedClusterError):
+        outcome = _outcome(target, request)
+        point = outcome.alternative if isinstance(outcome, EmptiedClusterError) else point
+    elif refusal.alternative and any(is_abandoned(stored, own.target.history) for own in candidates):
+        return None
+    return point if point is not None and point.revision > _offered_revision(refusal) else None
+
+
+def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
+    """A refusal that states a loss states that of its alternative."""
+    refusal.alternative = point
+    if refusal.id.startswith("loss-") and isinstance(last := refusal.facts.get("last"), int):
+        refusal.facts.update(first=point.revision + 1, count=last - point.revision)
+    return refusal
+
+
+def _report_unknown_ends(output: Output, targets: Targets) -> None:
+    problems = dict(targets.problems)
+    for target in targets.readable if len(targets.readable) > 1 else ():
+        if isinstance(outcome := _outcome(target, Request()), Problem) and outcome.id in _END_UNKNOWN:
+            problems[target.url] = outcome
+    for url, problem in problems.items():
+        reason = output.text.reason(problem.id, problem.facts)
+        output.note("finding.target-not-considered", url=url, reason=reason)
+        with output.muted_text():  # Standard output may be a key's value.
+            output.find("target-not-considered", url=url, cause=problem.id, reason=reason)
+
+
+def report_target(settings: BackupSettings, output: Output, used: TargetHistory, problems: dict[str, Problem]) -> None:
+    """Say which of two targets is used, and why if that is not the first."""
+    first = redact(settings.text("target"))
+    if settings.for_copy() is None:
+        return
+    if used.url == first:
+        output.note("restore.target-first", url=first)
+    elif (problem := problems.get(first)) is None:
+        output.note("restore.target-newer", url=used.url, first=first)
+    else:
+        output.note(
+            "restore.target-instead", url=used.url, first=first, reason=output.text.reason(problem.id, problem.facts)
+        )
