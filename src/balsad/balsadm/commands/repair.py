@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from balsad.balsadm.commands.declaration import Subcommand
 from balsad.balsadm.commands.flags import (
     change_flags,
@@ -13,15 +15,26 @@ from balsad.balsadm.commands.flags import (
     text,
     texts,
 )
-from balsad.balsadm.commands.shapes import LOST_WRITES, PUT_BACK, REBUILT, REPAIR, REPLACED, RESPONSIBLE
+from balsad.balsadm.commands.shapes import LOST_WRITES, PUT_BACK, REBUILT, REPAIR, REPLACED, RESPONSIBLE, TEXT, Maybe
 from balsad.ctl.command import Command
 from balsad.ctl.flags import Flag
+
+_MERGED: Final = {
+    "merged": int,
+    "merge": {
+        "common_revision": int,
+        **{kind: [TEXT] for kind in ("missing", "changed", "conflicts", "deletions", "leased")},
+        "users": Maybe([str]),
+        "roles": Maybe([str]),
+    },
+}
 
 
 def commands() -> list[Command]:
     restore = [
         point("at"),
         *texts("to-dir", "to-file", "name", "prefix", "print"),
+        switch("merge"),
         switch("delete-new"),
         switch("without-lease"),
     ]
@@ -49,7 +62,7 @@ def commands() -> list[Command]:
             *restore,
             *_new_cluster_flags(),
             changes=True,
-            result={**REPAIR, **REBUILT, "name": str, **PUT_BACK},
+            result={**REPAIR, **REBUILT, "name": str, **PUT_BACK, **_MERGED},
         ),
     ]
 

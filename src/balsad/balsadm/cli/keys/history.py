@@ -10,9 +10,10 @@ from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
 from balsad.balsadm.history import FileState, LiveState, State, Version, differences
-from balsad.balsadm.history.points import BACKUP, FILE, open_state, with_stored, with_stored_deletions
+from balsad.balsadm.history.points import BACKUP, FILE, with_stored, with_stored_deletions
 from balsad.balsadm.history.reporting import time_text
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.k8s import UnreadableValueError, decode, find_stored, to_yaml
 from balsad.client.messages import KeyValue
 from balsad.ctl.go_text import bytes_of
@@ -20,7 +21,7 @@ from balsad.ctl.go_text import bytes_of
 
 def get(context: Context) -> None:
     key = _key_of(context)
-    with open_state(context.sources, context.flags.text("at"), key) as state:
+    with open_point(context.sources, context.flags.text("at"), key) as state:
         kv = context.session.call(state.load([key])).get(key)
         context.output.result.update(key=key, revision=state.revision)
         if kv is None:
@@ -34,7 +35,7 @@ def get(context: Context) -> None:
 def ls(context: Context) -> None:
     prefix, is_prefix = name_of(context)
     limit = limit_of(context)
-    with open_state(context.sources, context.flags.text("at"), prefix) as state:
+    with open_point(context.sources, context.flags.text("at"), prefix) as state:
         if not is_prefix:
             check_is_key(context, prefix, state)
         found = context.session.call(state.keys(prefix))
@@ -57,7 +58,7 @@ def history(context: Context) -> None:
     """All versions of a key that can still be read, the newest first; with their times where changes are stored."""
     key = _key_of(context)
     limit = limit_of(context) or sys.maxsize - 1
-    with open_state(context.sources, context.flags.text("at"), key) as state:
+    with open_point(context.sources, context.flags.text("at"), key) as state:
         found = context.session.call(state.history(key, limit + 1))
         if not context.flags.text("at").startswith((BACKUP, FILE)):
             found = with_stored(context.sources, key, found, state.revision, limit + 1)
@@ -136,8 +137,8 @@ def diff(context: Context) -> None:
         raise Problem("diff-since", code=USAGE, prefix=shown(prefix), quoted=quote(prefix))
     limit = limit_of(context)
     with (
-        open_state(context.sources, context.flags.text("from"), prefix) as old,
-        open_state(context.sources, context.flags.text("to"), prefix) as new,
+        open_point(context.sources, context.flags.text("from"), prefix) as old,
+        open_point(context.sources, context.flags.text("to"), prefix) as new,
     ):
         context.output.result.update(prefix=prefix, **{"from": old.revision, "to": new.revision})
         if not is_prefix:

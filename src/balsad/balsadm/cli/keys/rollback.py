@@ -10,9 +10,9 @@ from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
 from balsad.balsadm.history import FileState, LiveState, State, differences
 from balsad.balsadm.history.objects import ROOT, before_deletion, is_being_deleted
-from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.rollback import TXN_OPS, Plan, batches, live_leases, plan_rollback, write_steps
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.copy_names import open_point
 
 _SHOWN: Final = 20
 
@@ -30,7 +30,7 @@ def rollback(context: Context) -> None:
     if txn_ops < 1:
         raise Problem("max-txn-ops", code=USAGE, count=txn_ops)
     context.session.check_cluster()
-    with open_state(context.sources, when, name) as old:
+    with open_point(context.sources, when, name) as old:
         if not is_prefix:
             check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))
             _warn_if_terminating(context, name, old)

@@ -22,7 +22,7 @@ from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.sources import OpenedSource, opened_source
+from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
@@ -30,6 +30,7 @@ from balsad.balsadm.hosts.inspection import host_for_script
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH, Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
@@ -92,7 +93,7 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
     """Rebuild from a surviving member, or from the source that --from names: a backup, a file or a data dir."""
     wanted = context.flags.text("from")
     if context.flags.text("print"):
-        with opened_source(context.sources, wanted) as source:
+        with opened_copy(context.sources, wanted) as source:
             print_hosts(context, source)
         return
     with runner.prepared() as journal:
@@ -106,7 +107,7 @@ def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) ->
 def rebuild(context: Context, source: str, when: str = "") -> None:
     """All members get the keys of a backup, a file or a data dir. Raises Problem."""
     try:
-        with opened_source(context.sources, source, when) as opened:
+        with opened_copy(context.sources, source, when) as opened:
             _from_snapshot(context, opened)
     except Problem as problem:
         if problem.id == "snapshot-damaged":

@@ -1,4 +1,4 @@
-"""`balsadm restore`: a data dir, a snapshot file, a prefix, or a whole cluster from a backup or a snapshot file."""
+"""`balsadm restore`: a data dir, a snapshot file, a prefix, a merge or a whole cluster from a copy of the data."""
 
 from __future__ import annotations
 
@@ -9,16 +9,18 @@ from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
+from balsad.balsadm.cli.keys.merge import merge_copy
 from balsad.balsadm.cli.keys.rollback import put_back
 from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.repair.rebuild import known_revision, members_flag, named_cluster, print_hosts, rebuild
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import data_dir_of
-from balsad.balsadm.history.sources import OpenedSource, names_source, opened_source
+from balsad.balsadm.history.sources import OpenedSource, names_source
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
 from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
 from balsad.balsadm.output.progress import stage
@@ -35,6 +37,7 @@ _IGNORED_FLAGS = {
     "to-dir": ("delete-new", "only", "gone", "ca-key"),
     "to-file": ("delete-new", "name", "members", "only", "gone", "ca-key"),
     "prefix": ("name", "members", "only", "gone", "ca-key"),
+    "merge": ("name", "members", "only", "gone", "ca-key"),
     "print": ("delete-new", "name", "ca-key"),
 }
 
@@ -50,6 +53,10 @@ def run(context: Context) -> None:
 
 def _restore(context: Context) -> None:
     chosen = [flag for flag in _DESTINATIONS if context.flags.flags[flag].changed]
+    if context.flags.on("merge"):
+        context.reject_flags("to-dir", "to-file", "print", "delete-new", "without-lease", because="--merge")
+        refuse_empty(context, "prefix")
+        chosen = ["merge"]
     if len(chosen) > 1:
         raise Problem("restore-how", code=USAGE, backup=" ".join(context.args) or "latest")
     refuse_empty(context, "at", "timeline", "to-dir", "to-file", "print", "only", "members")
@@ -74,9 +81,14 @@ def _restore(context: Context) -> None:
     if not chosen:
         rebuild(context, source, when)
         return
+    if chosen == ["merge"]:
+        with opened_copy(context.sources, source, when, needs_users=False, needs_log=False) as opened:
+            _report_v2_keys(context, opened)
+            merge_copy(context, opened)
+        return
     if chosen == ["to-file"]:
         _new_file(context)  # before a long download
-    with opened_source(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
+    with opened_copy(context.sources, source, when, needs_users=chosen != ["prefix"]) as opened:
         if chosen[0] in ("to-dir", "to-file"):
             _report_v2_keys(context, opened)
         {"to-dir": _to_dir, "to-file": _to_file, "prefix": _prefix, "print": print_hosts}[chosen[0]](context, opened)

@@ -1,0 +1,119 @@
+"""Opens a copy by any name that `recover` prints. `history` itself knows only local paths and backups.
+
+    HOST:/PATH        a file or a directory on another host, which is fetched
+    timeline:LABEL    the end of that timeline in the backup target
+    NAME              a member or a former member, unless it is a time, a file or a backup
+
+The web UI does not use these names, so that a visitor cannot make it contact a host. All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
+from typing import Final, TypeVar
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history import State
+from balsad.balsadm.history.data_dir import member_dir
+from balsad.balsadm.history.points import BACKUP, FILE, open_state
+from balsad.balsadm.history.sources import OpenedSource, Sources, opened_source
+
+T = TypeVar("T")
+_TIMELINE: Final = "timeline:"
+_REMOTE: Final = re.compile(r"(?!file:|backup:)(\w[\w.@:%-]*):(/(?!/).*)")
+_SERVER_NAME: Final = re.compile(r"(?!latest$|now$|\d+$|\d{8}T)\w[\w.-]*")
+_UNKNOWN_NAME: Final = ("when", "no-such-backup", "no-folder")
+
+
+@contextmanager
+def open_point(sources: Sources, when: str, about: bytes) -> Iterator[State]:
+    """Like `open_state`."""
+    with _opened(sources, when, lambda sources, local: open_state(sources, local, about)) as state:
+        yield state
+
+
+@contextmanager
+def opened_copy(
+    sources: Sources, name: str, when: str = "", *, needs_users: bool = True, needs_log: bool = True
+) -> Iterator[OpenedSource]:
+    """Like `opened_source`. Without `needs_log`, the db file stands for a directory whose log cannot be applied."""
+
+    @contextmanager
+    def open_local(sources: Sources, local: str) -> Iterator[OpenedSource]:
+        path = local.removeprefix(FILE)
+        with ExitStack() as files:
+            try:
+                source = files.enter_context(opened_source(sources, local, when, needs_users=needs_users))
+            except Problem as problem:
+                if problem.id != "does-not-restore" or (member := member_dir(path)) is None:
+                    raise
+                if needs_log:
+                    if member == path and "/" in name:
+                        problem.suggest(command_line("balsadm", "restore", f"{name}/snap/db", "--dry-run"))
+                    raise
+                source = files.enter_context(opened_source(sources, f"{FILE}{member}/snap/db"))
+                sources.output.find("log-not-applied", about=name)
+            if local != name and local.startswith(FILE):
+                source = replace(source, name=name, description=name)
+                sources.output.result["backup"] = name
+            yield source
+
+    with _opened(sources, name, open_local) as opened:
+        yield opened
+
+
+@contextmanager
+def _opened(
+    sources: Sources, name: str, open_local: Callable[[Sources, str], AbstractContextManager[T]]
+) -> Iterator[T]:
+    if name.startswith(_TIMELINE) and name != _TIMELINE:
+        overrides = {**sources.backups.overrides, "timeline": name.removeprefix(_TIMELINE)}
+        sources, name = replace(sources, backups=replace(sources.backups, overrides=overrides)), f"{BACKUP}latest"
+    with ExitStack() as files:
+        if (remote := _REMOTE.fullmatch(name)) and not os.path.exists(name):
+            path = _fetch_path(files, sources, remote[1], remote[2])
+        else:
+            try:
+                opened = files.enter_context(open_local(sources, name))
+            except Problem as problem:
+                path = _fetch_server(files, sources, name, problem)
+            else:
+                yield opened
+                return
+        with _naming(path, name):
+            yield files.enter_context(open_local(sources, FILE + path))
+
+
+@contextmanager
+def _naming(path: str, name: str) -> Iterator[None]:
+    """Errors name the copy, and not its temporary file."""
+    try:
+        yield
+    except Problem as problem:
+        for field, value in problem.facts.items():
+            if isinstance(value, str):
+                problem.facts[field] = value.replace(path, name)
+        raise
+
+
+def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str:
+    from balsad.balsadm.hosts.stored_copies import fetched
+
+    sources.output.note("recover.fetches", path=path, host=host)
+    return files.enter_context(fetched(host, path))
+
+
+def _fetch_server(files: ExitStack, sources: Sources, name: str, problem: Problem) -> str:
+    """Raises `problem`, which says that the name is nothing else, if it is no server either."""
+    if problem.id not in _UNKNOWN_NAME or not _SERVER_NAME.fullmatch(name):
+        raise problem
+    from balsad.balsadm.invocation.server_data import fetch_server_data
+
+    if (path := fetch_server_data(files, sources, name)) is None:
+        raise problem
+    return path

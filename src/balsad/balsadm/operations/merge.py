@@ -1,0 +1,124 @@
+"""Reads what a merge needs, and writes its keys with the conditional writes of a rollback.
+
+It keeps no journal. A key that has been merged is no longer a difference, so the same command completes the work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history import FileState, LiveState
+from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.key_sets import read_file_keys, read_live_keys
+from balsad.balsadm.history.live import first_revision
+from balsad.balsadm.history.merge import ObjectLayout, object_groups, plan_merge
+from balsad.balsadm.history.objects import is_being_deleted
+from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly, write_steps
+from balsad.balsadm.operations.k8s_objects import load_pages
+from balsad.client import Client, put_request
+from balsad.client.messages import Event, KeyValue
+from balsad.errors import CompactedError
+
+
+class DeletionLog:
+    """Finds which of some keys the cluster has deleted after a revision, as far as it has not compacted that.
+
+    Neither the present keys nor a condition of a transaction can tell such a key from one that never existed.
+    """
+
+    def __init__(self, client: Client, keys: Iterable[bytes], revision: int) -> None:
+        self.deleted: set[bytes] = set()
+        self._client = client
+        self._keys = frozenset(keys)
+        self._revision = revision
+
+    async def catch_up(self) -> None:
+        """Raises RequestError."""
+        newest = (await LiveState.at(self._client, b"")).revision
+        while self._keys and self._revision < newest:
+            await self._read_until(newest)
+
+    async def _read_until(self, newest: int) -> None:
+        """It watches all events, because only those show that `newest` has been reached."""
+        try:
+            await self._client.kv.get(b"\0", revision=self._revision, count_only=True, timeout=CALL_S)
+        except CompactedError:  # the revision of the compaction may have no event left
+            self._revision = await first_revision(self._client, b"\0", newest)
+            return
+        watcher = self._client.watch.watch(b"\0", from_key=True, revision=self._revision + 1)
+        try:
+            while self._revision < newest and (response := await watcher.next(timeout=CALL_S)) is not None:
+                for event in response.events:
+                    self._revision = event.kv.mod_revision
+                    if event.type == Event.DELETE and event.kv.key in self._keys:
+                        self.deleted.add(event.kv.key)
+        finally:
+            watcher.cancel()
+        if watcher.error is not None and not isinstance(watcher.error, CompactedError):
+            raise watcher.error
+
+
+class Merge:
+    """The merge of one verified db file. Creating it makes the plan. All methods raise Problem."""
+
+    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes) -> None:
+        self._session = session
+        self._copy = copy
+        theirs = read_file_keys(copy.source)
+        ours = session.call(read_live_keys(session.client))
+        self.comparison = comparison = compare(ours, theirs)
+        if comparison.common is None:
+            raise Problem("merge-unrelated", code=REFUSED, name=name)
+        self._layout = ObjectLayout.of(theirs)
+        own = [key for key in comparison.theirs.own if key.startswith(prefix)]
+        self._log = DeletionLog(session.client, (key for key in own if key not in ours.entries), comparison.common)
+        session.call(self._log.catch_up())
+        session.call(copy.keys(prefix))  # one pass over the file serves all pages
+        terminating = self._terminating(own)
+        self.plan = plan_merge(
+            ours, theirs, comparison, prefix=prefix, deleted_since=self._log.deleted, terminating=terminating
+        )
+        self.terminating_count = len(terminating & self.plan.guards.keys())
+        self.written_count = 0
+
+    def _terminating(self, keys: Iterable[bytes]) -> set[bytes]:
+        objects = [key for key in keys if self._layout.directory(key) is not None]
+        found: set[bytes] = set()
+        for page in load_pages(self._session, self._copy, objects):
+            found.update(kv.key for kv in page if is_being_deleted(kv.value))
+        return found
+
+    def write(self) -> list[bytes]:
+        """Returns the keys that were left, because clients have written or deleted them since the plan."""
+        session, guards, left = self._session, self.plan.guards, list[bytes]()
+        plain = [key for key in guards if self._layout.directory(key) is None]
+        for page in load_pages(session, self._copy, plain, *object_groups(self.plan, self._layout)):
+            session.call(self._log.catch_up())
+            steps = []
+            for kv in page:
+                if kv.key in self._log.deleted:
+                    left.append(kv.key)
+                else:
+                    steps.append(KeyWrite(kv.key, guards[kv.key], put_request(kv.key, kv.value)))
+            write = write_steps if self._layout.directory(page[0].key) is None else write_singly
+            changed = session.call(write(session.client, steps))
+            self.written_count += len(steps) - len(changed)
+            left += changed
+            session.call(self._tell_apart(page))
+        return sorted(left)
+
+    async def _tell_apart(self, page: Sequence[KeyValue]) -> None:
+        """Write a key again if it has got the very revision that it has in the copy.
+
+        A later comparison would take that for shared history, and the cluster's earlier writes for the copy's past.
+        """
+        client, planned_at = self._session.client, self.comparison.ours.revision
+        now = await LiveState.at(client, b"")
+        candidates = {kv.key: kv for kv in page if planned_at < kv.mod_revision <= now.revision}
+        steps = []
+        for key, kv in (await now.load(list(candidates))).items():
+            if (kv.mod_revision, kv.value, kv.lease) == (candidates[key].mod_revision, candidates[key].value, 0):
+                steps.append(KeyWrite(key, kv.mod_revision, put_request(key, kv.value)))
+        await write_singly(client, steps)

@@ -1,0 +1,118 @@
+"""`restore COPY --merge` after a restore by hand, and the names by which commands take a copy."""
+
+import shutil
+from contextlib import closing
+
+import pytest
+
+from balsad.balsadm.invocation.context import Context
+from balsad.client.sync import Client
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import operated
+from tests.kit.hosts.ssh_hosts import HOST, ssh_hosts
+
+pytestmark = pytest.mark.long
+DEFINITION = "/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
+OBJECTS = [DEFINITION, "/registry/secrets/shop/token", "/registry/namespaces/shop"]
+
+
+def connected(cluster):
+    return closing(Client([cluster[0].client_url]))
+
+
+def stored(client):
+    return {kv.key.decode(): kv for kv in client.kv.get("/", prefix=True).kvs}
+
+
+def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        host, old = cluster[0], tmp_path / "m1.bak"
+        for name in ("updated", "conflict", "deleted-there", "raced", "same", "deleted-here"):
+            cluster.put(f"/app/{name}", "shared")
+        host.stop()
+        shutil.copytree(host.data_dir, tmp_path / "earlier")
+        host.start()
+        cluster.wait()
+        with connected(cluster) as client:
+            for key in ("/app/updated", "/orders/1", "/app/conflict", "/app/raced", "/app/brief", *OBJECTS):
+                client.kv.put(key, "lost-value")
+            client.kv.delete("/app/deleted-there")
+            client.kv.put("/lock", "", lease=client.lease.grant(3600).ID)
+            client.auth.role_add("auditor")
+        host.stop()
+        host.data_dir.rename(old)
+        (tmp_path / "earlier").rename(host.data_dir)
+        host.start()
+        cluster.put("/app/conflict", "newer")
+        cluster.delete("/app/deleted-here")
+
+        def merge(*flags):
+            return balsadm("restore", old, "--merge", *flags, "-w", "json")
+
+        def confirm_while_clients_write(context, steps):
+            cluster.put("/app/raced", "newer")
+            cluster.put("/app/brief", "newer")
+            cluster.delete("/app/brief")
+
+        with connected(cluster) as client:
+            client.kv.compact(stored(client)["/app/conflict"].mod_revision)
+            before, planned = stored(client), merge("--dry-run")
+            details = planned.json["result"]["merge"]
+
+            assert (planned.code, merge().code, merge("--delete-new", "--yes").code) == (0, 3, 2)
+            assert stored(client) == before
+            assert "lost-value" not in planned.out
+            assert {"/app/conflict", "/app/deleted-here"} == set(details["conflicts"]) - {"ready"}
+            assert (details["deletions"], details["leased"]) == (["/app/deleted-there"], ["/lock"])
+            assert details["roles"] == ["auditor"]
+            assert merge("--prefix=/orders/", "--yes").json["result"]["merged"] == 1
+            assert stored(client)["/orders/1"].version == 2  # its first write had the same revision as in the copy
+            assert balsadm("recover", "--yes").code == 1
+
+            with monkeypatch.context() as patch:
+                patch.setattr(Context, "confirm", confirm_while_clients_write)
+                raced = merge()
+            repeated, after = merge("--yes"), stored(client)
+
+        assert (raced.code, raced.json["result"]["changed_meanwhile"]) == (4, ["/app/brief", "/app/raced"])
+        assert (repeated.code, repeated.json["result"]["merged"]) == (0, 0)
+        assert {key: kv.value for key, kv in after.items()} == {
+            **dict.fromkeys(("/app/updated", "/orders/1", *OBJECTS), b"lost-value"),
+            **dict.fromkeys(("/app/conflict", "/app/raced"), b"newer"),
+            **dict.fromkeys(("/app/same", "/app/deleted-there"), b"shared"),
+        }
+        definition, secret, namespace = (after[key].mod_revision for key in OBJECTS)
+        assert definition < secret < namespace
+
+        cluster.begin_anew()
+
+        refused = merge("--yes")
+        assert (refused.code, refused.json["findings"][0]["id"]) == (3, "merge-unrelated")
+
+
+def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):
+    (tmp_path / "ssh").mkdir()
+    target = f"--target={tmp_path}/backups"
+    with ssh_hosts(tmp_path / "ssh", monkeypatch), operated(tmp_path, "3.5", monkeypatch) as cluster:
+        cluster.put("/first", "1")
+        assert balsadm("backup", "run", target).code == 0
+        cluster.hashes()
+        cluster[2].stop()
+        cluster.wait(*cluster.hosts[:2])
+        cluster.put("/second", "2", cluster[0])
+        directory = f"{HOST}:{cluster[2].data_dir}/member"
+
+        def require_usable(name, added):
+            compared = balsadm("diff", "/", "--from", name, target, "-w", "json")
+            merged = balsadm("restore", name, "--merge", "--dry-run", target, "-w", "json")
+            assert (compared.code, merged.code) == (0, 0), compared.out + merged.out
+            assert (compared.json["result"]["added"], merged.json["result"]["missing"]) == (added, 0)
+
+        require_usable("m1", 0)
+        for name in ("m3", directory, f"{directory}/snap/db", "latest", "timeline:1"):
+            require_usable(name, 1)
+        with connected(cluster) as client:
+            client.cluster.remove(next(member.ID for member in client.cluster.members().members if member.name == "m3"))
+        require_usable("m3", 1)
+
+        assert balsadm("diff", "--from", "m4").code == 2
