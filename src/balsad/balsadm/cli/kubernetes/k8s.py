@@ -13,9 +13,9 @@ from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import State
 from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
 from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
-from balsad.balsadm.history.points import open_state
 from balsad.balsadm.history.state import common_start
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.client.messages import KeyValue
@@ -146,7 +146,7 @@ def opened(context: Context, when: str, kind: str, *, with_contents: bool = Fals
     """The state that `when` means, to look for a kind in it."""
     with ExitStack() as files:
         with needs_kind(context, kind, with_contents=with_contents) as about:
-            state = files.enter_context(open_state(context.sources, when, about))
+            state = files.enter_context(open_point(context.sources, when, about))
         yield state
 
 
