@@ -118,6 +118,7 @@ def list_copies(host: MemberHost) -> HostListing:
     skipped = [Skipped(path, SkipReason.HUNG) for path in _unfinished(listed)]
     skipped += [Skipped(record.path, SkipReason.NAME) for record in listed["name"]]
     skipped += [Skipped(posixpath.dirname(file.path), SkipReason.TOO_MANY) for file in surplus]
+    skipped += [Skipped(record.path, SkipReason.TOO_MANY) for record in listed["many"]]
     examined = _examine(host, 2 * _PLACE_S, selected) if selected else HostListing()
     return replace(
         examined,

@@ -18,6 +18,7 @@ from balsad.balsadm.hosts.stored_copies import SkipReason, StoredFile, fetched, 
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.storage import Backend, schema
+from tests.kit.processes import sandbox
 from tests.kit.waiting import wait_until
 
 pytestmark = pytest.mark.long
@@ -155,3 +156,39 @@ def test_a_long_series_costs_a_few_reads_and_displaces_no_other_file():
     selected = select_files([*files, StoredFile("/backup/manual", 1, 1)], 40)
 
     assert [file.written_at for file in selected] == [9000, 8999, 8998, 40, 39, 38, 7, 1]
+
+
+SYSTEM_PLACES = """
+for directory in /etc /var/spool /var/backups /mnt; do mount -t tmpfs -o mode=755 none $directory; done
+mkdir -p /var/spool/cron/crontabs /var/backups/nas /etc/kubernetes/tmp/kubeadm-backup-etcd-1
+mount -t tmpfs -o mode=755 none /var/backups/nas
+for user in 0 54321; do
+    mkdir /mnt/$user && cp ../db /mnt/$user/s
+    echo "0 3 * * * etcdctl snapshot save /mnt/$user/s" > /var/spool/cron/crontabs/$user
+    chown $user /var/spool/cron/crontabs/$user
+done
+cp ../db /var/backups/local && cp -r ../db live/member /var/backups/nas/
+cp -r live /etc/kubernetes/tmp/kubeadm-backup-etcd-1/etcd
+exec /bin/sh
+"""
+
+
+def test_the_search_covers_kubeadm_mounts_and_only_trusted_jobs(site, tmp_path, monkeypatch):
+    if reason := sandbox.why_not():
+        pytest.skip(reason)
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin/awk").symlink_to(Path(shutil.which("awk")).resolve())  # its own link leads through /etc
+    (tmp_path / "bin/sh").write_text(f"#!/bin/sh\ncd {site} && exec unshare -m /bin/sh -ec '{SYSTEM_PLACES}'\n")
+    (tmp_path / "bin/sh").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
+
+    listing = search(site)
+
+    paths = {file.path for file in (*listing.snapshots, *listing.directories)}
+    assert {path for path in paths if path.startswith(("/etc/", "/mnt/", "/var/backups/"))} == {
+        "/etc/kubernetes/tmp/kubeadm-backup-etcd-1/etcd/member",
+        "/mnt/0/s",
+        "/var/backups/local",
+        "/var/backups/nas/db",
+        "/var/backups/nas/member",
+    }

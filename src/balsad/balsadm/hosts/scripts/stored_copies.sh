@@ -22,7 +22,13 @@ print_file() {
 }
 
 # A larger write could be mixed with the records of other places.
-line_by_line() { while IFS= read -r line; do printf '%s\n' "$line"; done; }
+line_by_line() { awk '{ print; fflush() }'; }
+
+# Each entry of such a directory is a place of its own.
+has_mount_below() {
+    case $mounts in *" ${1%/}/"*) return 0 ;; esac
+    return 1
+}
 
 # ---- jobs
 
@@ -71,10 +77,22 @@ search_jobs() {
 # DIRECTORY DEPTH. It leaves out the parts of balsadm's own backups, and the file that etcdctl is still writing.
 files_below() {
     [ -d "$1" ] || return 0
+    if has_mount_below "$1"; then
+        search_matches "${1%/}" '/*' files_in_entry $(($2 - 1))
+        return
+    fi
     find -H "$1" -mindepth 1 -maxdepth "$2" -name '*[[:cntrl:]]*' -prune -exec printf 'name 0 0 %s\n' "$1/*" \; -o \
         -type d \( -name snap -o -name wal -o -name changes -o -name timelines \) -prune -o \
         -type f -size +0 ! -name 'part-[0-9]*' ! -name '*.part' -exec stat -c 'file %Y %s %n' {} + |
-        head -n 50000 | line_by_line
+        place=$1 awk 'NR > 50000 { print "many 0 0 " ENVIRON["place"]; exit } { print; fflush() }'
+}
+
+# PATH DEPTH
+files_in_entry() {
+    case $mounts:$2 in *" $1 "*:0) return ;; esac
+    if [ -L "$1" ]; then return; fi
+    if [ -f "$1" ] && [ -s "$1" ]; then print_file file "$1"; fi
+    if [ "$2" != 0 ]; then files_below "$@"; fi
 }
 
 # DIRECTORY PATTERN...
@@ -82,6 +100,12 @@ directories_below() {
     root=$1
     shift
     for pattern; do
+        if [ -n "$pattern" ] && has_mount_below "$root"; then
+            first=${pattern#/}
+            first=/${first%%/*}
+            search "$root" "$first" directories_below "${pattern#"$first"}"
+            continue
+        fi
         for path in "$root"$pattern; do
             # shellcheck disable=SC3013 # dash and BusyBox have -ef
             if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$data_dir/member" ]; then
@@ -135,6 +159,7 @@ own_data() {
 
 list_copies() {
     above=${data_dir%/*} base=${data_dir##*/}
+    mounts=" $(cut -d ' ' -f 2 /proc/mounts | tr '\n' ' ')"
     in_place "$data_dir" own_data
     in_place '/etc/cron*' search_jobs
     in_place /tmp temporary_directories
