@@ -17,14 +17,13 @@ ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.slow
 
 SAMPLE = """
-import _thread, asyncio, gc, multiprocessing, signal, socket, subprocess, threading
+import _thread, asyncio, gc, multiprocessing, signal, socket, subprocess, sys, threading
 import pytest, uvloop
 from tests.kit.waiting import wait_until
 
 attempts = []
 
 def test_timeout_is_not_retried():
-    subprocess.run(["true"])
     attempts.append(1)
     wait_until(lambda: len(attempts) > 1, timeout_s=0)
 
@@ -92,12 +91,8 @@ def test_failure_with_open_socket():
 def test_after_failure():
     gc.collect()
 
-def test_server_in_unit_test():
-    subprocess.run(["true", "--listen-peer-urls=http://127.0.0.1:0"])
-
-@pytest.mark.parametrize("flags", ["", "--config-file=a", "--version"])
-def test_etcd_in_unit_test(flags):
-    subprocess.run(["/bin/etcd", *flags.split()], executable="true")
+def test_cpu_of_a_child():
+    subprocess.run([sys.executable, "-Sc", "import time\\nwhile time.process_time() < 0.3: pass"], check=True)
 
 @pytest.mark.soak
 def test_expected_skip():
@@ -106,6 +101,20 @@ def test_expected_skip():
 def test_unexpected_skip():
     pytest.skip("a program is not installed")
 """
+UNIT_SAMPLE = """
+import subprocess
+from balsad.testing import Member
+
+def test_process_in_unit_test():
+    subprocess.run(["true"])
+
+def test_member_in_unit_test():
+    with Member():
+        pass
+
+def test_plain_unit_test():
+    pass
+"""
 
 
 @pytest.fixture(scope="module")
@@ -113,7 +122,8 @@ def run(tmp_path_factory):
     """The outcome of each sample test, pytest's output, and the directory of its reports."""
     directory = tmp_path_factory.mktemp("sample")
     (directory / "tests/unit").mkdir(parents=True)
-    (directory / "tests/unit/test_sample.py").write_text(SAMPLE)
+    (directory / "tests/unit/test_unit_sample.py").write_text(UNIT_SAMPLE)
+    (directory / "tests/test_sample.py").write_text(SAMPLE)
     environ = {name: value for name, value in os.environ.items() if not name.startswith(("BALSAD", "PYTEST"))}
     command = [sys.executable, "-m", "pytest", "-c", "pyproject.toml", "-p", "tests.conftest", "-p", "no:cacheprovider"]
     command += [f"--junitxml={directory}/results.xml", f"--basetemp={directory}/tmp", f"--rootdir={directory}"]
@@ -149,10 +159,9 @@ def run(tmp_path_factory):
         ("intended_leak", []),
         ("after_leak", []),
         ("after_failure", []),
-        ("server_in_unit_test", ["error"]),
-        ("etcd_in_unit_test[]", ["error"]),
-        ("etcd_in_unit_test[--config-file=a]", ["error"]),
-        ("etcd_in_unit_test[--version]", []),
+        ("process_in_unit_test", ["error"]),
+        ("member_in_unit_test", [] if is_compiled() else ["error"]),
+        ("plain_unit_test", []),
         ("expected_skip", ["skipped"]),
         ("unexpected_skip", ["failure"]),
     ],
@@ -164,7 +173,15 @@ def test_outcome(run, name, expected):
 
 def test_failures_and_durations_are_written_to_files(run):
     assert "WaitTimeout" in (run[2] / "run.failures.txt").read_text()
-    assert "\tpassed\ttests/unit/test_sample.py::test_after_leak\n" in (run[2] / "run.durations.tsv").read_text()
+    assert "\tpassed\ttests/test_sample.py::test_after_leak\n" in (run[2] / "run.durations.tsv").read_text()
+
+
+def test_the_cpu_time_of_a_test_includes_its_child_processes(run):
+    rows = (run[2] / "run.durations.tsv").read_text().splitlines()
+    (cpu,) = (row.split()[0] for row in rows if row.endswith("::test_cpu_of_a_child"))
+    if cpu == "unknown":
+        pytest.skip("the kernel offers this user no CPU counter")
+    assert float(cpu) > 0.2
 
 
 def test_the_report_of_a_scenario_begins_with_its_failed_command():

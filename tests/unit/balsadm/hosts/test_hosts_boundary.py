@@ -3,7 +3,6 @@
 import ast
 import graphlib
 import re
-from functools import cache
 from pathlib import Path
 
 import pytest
@@ -21,10 +20,12 @@ HOST_VALUE = re.compile(r"(?i)(host|model|server|process|running|next_start|surv
 SHELL_TEXT = re.compile(r"; then |; do |2> ?/dev/null|2>&1|\|\| (true|:|echo)|^set -e")
 
 
-@cache
 def nodes(*packages):
     paths = [path for package in packages for path in sorted((ROOT / package).rglob("*.py"))]
-    return [(path.relative_to(ROOT), node) for path in paths for node in ast.walk(ast.parse(path.read_text()))]
+    for path in paths:
+        relative = path.relative_to(ROOT)
+        for node in ast.walk(ast.parse(path.read_text())):
+            yield relative, node
 
 
 def imported(node):
