@@ -16,7 +16,7 @@ from balsad.server.mvcc.revision import KEY_BUCKET
 from balsad.server.storage import Backend
 from balsad.server.storage.bolt.check import check
 from tests.kit.checkers.bolt_history import leaf_ids
-from tests.unit.server.mvcc.test_mvcc_first_puts import PAGE, both_ways, index_of
+from tests.robustness.property.test_mvcc_first_puts import PAGE, both_ways, index_of
 
 ROWS = 24
 
