@@ -5,18 +5,18 @@
 PYTHON ?= python3
 VENV ?= .venv
 # More workers than cores, because the tests spend much of their time waiting for the servers that they start.
-WORKERS ?= 5
+WORKERS ?= 3
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo test quick lint etcds judges bench compiled soak dist dist-test proto reference docs clean
+.PHONY: help run demo test quick lint lint-types lint-style etcds judges bench compiled soak dist dist-test proto reference docs clean
 
 help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
-	@echo 'make test       Run the tests, ruff, mypy and import-linter (BALSAD_LONG=1 adds the long tests)'
+	@echo 'make test       Run the cheap tests, then ruff, mypy and import-linter (BALSAD_LONG=1: all tests of CI)'
 	@echo 'make demo       Run a disposable three-member cluster to try balsadm on'
-	@echo 'make quick      Run only the unit tests that start no server process'
+	@echo 'make quick      Run only the unit tests'
 	@echo 'make lint       Run only ruff, mypy and import-linter'
 	@echo 'make etcds      Build the etcd releases that the tests compare with (needs Go)'
 	@echo 'make bench      Benchmark balsad against etcd'
@@ -56,18 +56,23 @@ demo: $(VENV)/.installed
 
 test: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal $(ARGS)
+	@$(MAKE) --no-print-directory --old-file=$(VENV)/.ready --jobs=2 --output-sync lint
 
-quick: WORKERS = 3
+quick: WORKERS = 2
 quick: $(VENV)/.ready
-	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal -m 'not real and not slow' tests/unit tests/unit/scenarios $(ARGS)
+	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal tests/unit $(ARGS)
 
 etcds judges: $(VENV)/.ready
 	$(BIN)/python -m tests.kit.judges $(ARGS)
 
-lint: $(VENV)/.ready
-	$(BIN)/ruff check
+lint: lint-types lint-style
+
+lint-types: $(VENV)/.ready
 	$(BIN)/mypy
-	$(BIN)/lint-imports
+
+lint-style: $(VENV)/.ready
+	$(BIN)/ruff check
+	$(BIN)/lint-imports --no-logo
 
 bench: $(VENV)/.ready
 	$(BIN)/python -m bench.run $(ARGS)

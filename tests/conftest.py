@@ -5,6 +5,7 @@ import logging
 import os
 import signal
 import sys
+from pathlib import Path
 
 import hypothesis
 import pytest
@@ -54,11 +55,10 @@ if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 STARTED_FIRST = (
+    "tests/e2e/",
     "tests/integration/balsadm/",
     "tests/integration/ctl/",
-    "tests/robustness/nemesis/",
-    "tests/e2e/operator/",
-    "tests/robustness/simulation/",
+    "tests/robustness/",
 )
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""
 
@@ -74,20 +74,22 @@ def _restore_log_level():
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Linux can divide the CPU by session, and each member has its own. In a shared one, the workers would starve.
-
-    Ctrl+C then reaches a worker only through xdist, after five seconds. Runs without the long tests do not need this.
-    """
+    if not tiers.LONG and config.args_source == pytest.Config.ArgsSource.TESTPATHS:
+        # Collecting the other files only to deselect them would take a tenth of the run.
+        config.args = list(tiers.MAKE_TEST_PATHS)
     if tiers.LONG and hasattr(config, "workerinput"):
+        # Linux can divide the CPU by session, and each member has its own. In a shared one, the workers would starve.
+        # Ctrl+C then reaches a worker only through xdist, after five seconds.
         os.setsid()
 
 
 def pytest_collection(session: pytest.Session) -> None:
-    """In a full run, each worker first compiles a share of the test files. Otherwise each would compile them all."""
+    """Each worker first compiles a share of the files in the selected directories. Otherwise each would compile all."""
     worker = getattr(session.config, "workerinput", None)
-    if worker is None or session.config.args_source != pytest.Config.ArgsSource.TESTPATHS:
+    if worker is None:
         return
-    files = sorted(session.config.rootpath.glob("tests/**/test_*.py"))
+    directories = [Path(argument).absolute() for argument in session.config.args if os.path.isdir(argument)]
+    files = sorted(path for directory in directories for path in directory.rglob("test_*.py"))
     for path in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
         # An import error or a module-level skip is reported later, when the file is collected.
         with contextlib.suppress(Exception, pytest.skip.Exception):
@@ -96,10 +98,8 @@ def pytest_collection(session: pytest.Session) -> None:
 
 def is_scenario(item: pytest.Item) -> bool:
     """These take minutes and share no fixture, so they are dealt to the workers in turn."""
-    return (
-        item.nodeid.startswith("tests/e2e/operator/")
-        and bool(item.get_closest_marker("long"))
-        and not tiers.skip_reason(item)
+    return item.nodeid.startswith(("tests/e2e/operator/", "tests/robustness/random_operator/")) and bool(
+        item.get_closest_marker("long")
     )
 
 
@@ -124,9 +124,14 @@ def spread_slow_tests(items: list[pytest.Item], workers: int) -> list[pytest.Ite
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Start the slowest tests first, and skip those of the tiers that were not requested."""
-    items[:] = spread_slow_tests(items, getattr(config, "workerinput", {}).get("workercount", 1))
+    """Deselect the tests of the tiers that were not requested, and start the slowest of the others first."""
+    selected, deselected = [], []
     for item in items:
-        if reason := tiers.skip_reason(item):
-            # pytest reports the first `skipif` that applies, and a test of another tier may lack its prerequisites.
-            item.add_marker(pytest.mark.skipif(True, reason=reason), append=False)
+        (selected if tiers.is_selected(item) else deselected).append(item)
+    config.hook.pytest_deselected(items=deselected)
+    items[:] = spread_slow_tests(selected, getattr(config, "workerinput", {}).get("workercount", 1))
+
+
+def pytest_terminal_summary(terminalreporter) -> None:
+    if line := tiers.describe_deselected():
+        terminalreporter.line(line)

@@ -1,8 +1,9 @@
-"""Rules of the source tree: types, lint, layers, file length and forbidden content."""
+"""Rules of the source tree that `make lint` does not check: imports, file length and forbidden content."""
 
 from __future__ import annotations
 
 import ast
+import functools
 import re
 import subprocess
 import sys
@@ -50,16 +51,6 @@ MODULE_OF: Final = {
 TYPES_ALONE: Final = {"mypy_extensions"}
 
 
-def _tool(*command: str) -> None:
-    """Run a checker from the tests' environment, and fail with its output if it reports anything."""
-    program = Path(sys.executable).with_name(command[0])
-    done = subprocess.run(
-        [program, *command[1:]], cwd=ROOT, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
-    )
-    if done.returncode:
-        pytest.fail(f"{command[0]}:\n{done.stdout.strip()[-6000:]}", pytrace=False)
-
-
 def _written_files() -> Iterator[Path]:
     """Our Python, without what protoc writes."""
     for path in sorted(SOURCE.rglob("*.py")):
@@ -83,7 +74,12 @@ def _statements(node: ast.AST) -> Iterator[ast.AST]:
             yield from _statements(child)
 
 
-def _imports(path: Path) -> Iterator[tuple[int, str]]:
+@functools.cache
+def _imports(path: Path) -> list[tuple[int, str]]:
+    return list(_read_imports(path))
+
+
+def _read_imports(path: Path) -> Iterator[tuple[int, str]]:
     """Line and full module name of each import of a file, including those inside functions."""
     package = ("balsad", *path.relative_to(SOURCE).parts[:-1])
     for node in _statements(ast.parse(path.read_bytes())):
@@ -102,21 +98,6 @@ def _imports(path: Path) -> Iterator[tuple[int, str]]:
 
 def _names(violations: list[str]) -> str:
     return "\n".join(violations)
-
-
-def test_layout_ruff_finds_nothing() -> None:
-    _tool("ruff", "check", "--output-format=concise", "--no-cache")
-
-
-@pytest.mark.slow
-def test_layout_mypy_strict_finds_nothing() -> None:
-    _tool("mypy", "--no-error-summary")
-
-
-@pytest.mark.slow
-def test_layout_packages_import_only_from_below() -> None:
-    """The contract is in pyproject.toml; a package that is not in it breaks it too."""
-    _tool("lint-imports", "--no-cache", "--no-logo")
 
 
 def test_layout_raft_imports_nothing_but_wire() -> None:

@@ -12,6 +12,7 @@ import pytest
 from balsad.server.config.build_info import is_compiled
 from tests.kit.plugins import skips
 from tests.kit.processes.failures import cause, json_output
+from tests.kit.tiers import MAKE_TEST_PATHS
 
 ROOT = Path(__file__).parents[2]
 pytestmark = pytest.mark.slow
@@ -95,8 +96,11 @@ def test_cpu_of_a_child():
     subprocess.run([sys.executable, "-Sc", "import time\\nwhile time.process_time() < 0.3: pass"], check=True)
 
 @pytest.mark.soak
-def test_expected_skip():
+def test_of_another_tier():
     assert False
+
+def test_expected_skip():
+    pytest.skip("there is no wheel: make dist")
 
 def test_unexpected_skip():
     pytest.skip("a program is not installed")
@@ -197,11 +201,22 @@ def test_the_report_of_a_scenario_begins_with_its_failed_command():
 
 def test_skips_are_summarized_with_the_way_to_enable_them(run):
     summary = run[1].partition(" skipped tests ")[2].splitlines()[1:2]
-    assert summary == ["    1 soak tests: make soak"]
+    assert summary == ["    1 tests of the release files: make dist dist-test"]
+
+
+def test_other_tiers_are_deselected_and_one_line_says_so(run):
+    outcomes, output, _ = run
+    assert "test_of_another_tier" not in outcomes
+    assert ", 1 deselected" in output
+    assert output.count("BALSAD_LONG=1 make test") == 1
+
+
+def test_the_paths_of_make_test_exist():
+    assert [path for path in MAKE_TEST_PATHS if not (ROOT / path).exists()] == []
 
 
 def test_the_skip_summary_stays_short():
-    reasons = [f"program{number} is not installed" for number in range(300)] + ["long test: set BALSAD_LONG=1"] * 7
+    reasons = [f"program{number} is not installed" for number in range(300)] + ["there is no wheel: make dist"] * 7
     lines = skips.summarize(reasons)
     assert [int(line.split()[0]) for line in lines] == [7, 300]
     assert max(map(len, lines)) <= 120

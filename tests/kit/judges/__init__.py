@@ -20,6 +20,8 @@ from typing import Final
 
 import pytest
 
+from tests.kit.tiers import MAKE_TEST_PATHS
+
 HERE: Final = Path(__file__).parent
 LINES: Final = ("3.5", "3.6", "3.7")
 PROGRAMS: Final = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
@@ -47,10 +49,10 @@ def find(line: str, program: str) -> str | None:
 
 
 def _note_test() -> None:
-    """Add the running test to the file BALSAD_JUDGED: `.ci/run` runs those again without judges."""
+    """Add a running test of `make test` to the file BALSAD_JUDGED: `.ci/run` runs those again without judges."""
     notes = os.environ.get("BALSAD_JUDGED")
     test, _, phase = os.environ.get("PYTEST_CURRENT_TEST", "").rpartition(" ")
-    if notes and test:
+    if notes and test.startswith(MAKE_TEST_PATHS):
         with open(notes, "a") as file:
             # What a fixture asks for may be shared by the tests of the file.
             file.write((test if phase == "(call)" else test.partition("::")[0]) + "\n")

@@ -11,7 +11,6 @@ import re
 import pytest
 
 EXPECTED = (
-    r"BALSAD_SOAK",  # runs in `make soak`
     r"^the git history with the first release",  # a shallow clone or an sdist
     r"make dist",  # needs the release files: runs in `make dist-test`
     r"^root may write anywhere",  # CI runs as root
@@ -27,8 +26,6 @@ EXPECTED_WITHOUT_REFERENCES = (r"\(needs Go\)",)
 """CI repeats some tests with BALSAD_JUDGES=/nonexistent, to check that they pass or skip on a machine without Go."""
 
 GROUPS = {
-    r"BALSAD_LONG": "long tests: BALSAD_LONG=1 make test",
-    r"BALSAD_SOAK": "soak tests: make soak",
     r"make dist": "tests of the release files: make dist dist-test",
     r"\(needs Go\)": "tests that need programs built with Go: make etcds",
     r"compiled modules ": "tests that cannot run on a compiled build",

@@ -13,6 +13,7 @@ from tests.kit.balsadm.following import follow_command
 from tests.kit.clients.recover_load import Load, keys_by_force, keys_of
 from tests.kit.hosts.recover_hosts import KINDS, Hosts, operated
 from tests.kit.processes.running_server import wait_for
+from tests.kit.processes.variants import long, soak
 from tests.kit.tiers import FULL_SOAK, sized
 from tests.kit.waiting import wait_until
 from tests.robustness.faults.test_interop_follow_faults import reach
@@ -30,8 +31,7 @@ def wait_until_members_are_stored(cluster: Hosts) -> None:
     wait_until(are_stored, "each db file lists all members")
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("kind", ["balsad", *long("mixed"), *soak("3.4", "3.5", "3.6", "3.7", release=False)])
 def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -96,6 +96,7 @@ def test_members_of_different_clusters_are_merged_into_one(
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.long
 def test_a_whole_cluster_is_restored_from_a_backup(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """While clients write: what came after the backup is lost, as the plan says, and nothing else."""
     with operated(tmp_path, kind, monkeypatch) as cluster:
