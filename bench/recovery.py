@@ -25,6 +25,7 @@ from typing import Final
 from bench import contenders, recovery_pods
 from bench.connection import LoadError
 from bench.contenders import COMPILED, ROOT, UNCOMPILED
+from bench.recovery_copies import measure_copies
 from bench.recovery_cost import Cost, measure_command, print_result
 from bench.recovery_site import DATA_DIR, Site, open_site, serves_at, write_snapshot
 from tests.kit.hosts.systemd_hosts import SystemdHost
@@ -120,8 +121,11 @@ def _run_size(options: argparse.Namespace) -> None:
     (gib,), directory, etcd = options.gib, Path(options.inside), Path(newest("etcd") or "").parent
     os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
     snapshot = directory / "snapshot.db"
-    write_snapshot(snapshot, int(gib * 2**30))
     with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
+        if options.copies:
+            measure_copies(site, shlex.split(options.balsadm), gib)
+            return
+        write_snapshot(snapshot, int(gib * 2**30))
         benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
         for row in (row for row in ROWS if row in (options.row or ROWS)):
             print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
@@ -139,6 +143,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
     parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.4 and 4)")
     parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
+    parser.add_argument("--copies", action="store_true", help="instead, the check and the comparison of old copies")
     parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
     parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
     parser.add_argument("--balsadm", help="the command of an installed balsadm, in place of the checkout's")
@@ -161,6 +166,7 @@ def _run(options: argparse.Namespace) -> int:
             site.mkdir()
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
             flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
+            flags += ["--copies"] if options.copies else []
             with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
                 code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
             if options.log and log.exists():

@@ -44,11 +44,12 @@ def measure_command(
     log: Path,
     serves: Callable[[], bool] | None,
     typed: str = "",
+    code: int = 0,
 ) -> Cost:
     """Run a command in `work`, and append its output to `log`. Raises LoadError.
 
     `serves` tells whether the service is back. Without it, the clock stops when the command ends. `typed` is
-    waiting in its terminal.
+    waiting in its terminal. `code` is the expected exit code.
     """
     os.sync()
     cost, sent_before, began = Cost(), _sent_bytes(), time.monotonic()
@@ -72,7 +73,7 @@ def measure_command(
         process.returncode = os.waitstatus_to_exitcode(ended[1])
         cost.end_s, cost.cpu_s = time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime
         service.result()
-    if process.returncode:
+    if process.returncode != code:
         printed = log.read_bytes()[start:].decode(errors="replace")
         raise LoadError(f"{shlex.join(command)} failed with exit code {process.returncode}:\n{printed}")
     cost.sent_bytes = _sent_bytes() - sent_before

@@ -99,9 +99,15 @@ def values(chance: random.Random) -> Iterator[bytes]:
 
 def write_snapshot(path: Path, size_bytes: int) -> None:
     """A snapshot of about this size."""
+    write_keys(path, size_bytes // _ROW_BYTES, _ROW_BYTES)
+
+
+def write_keys(path: Path, count: int, value_bytes_max: int) -> None:
+    """A snapshot with this many keys, and `LAST_KEY`."""
 
     def changes() -> Iterator[tuple[bytes, bytes]]:
-        yield from zip(map(key_of, range(size_bytes // _ROW_BYTES)), values(random.Random(1)), strict=False)
+        for number, value in zip(range(count), values(random.Random(1)), strict=False):
+            yield key_of(number), value[:value_bytes_max]
         yield LAST_KEY, b"1"
 
     write_db(path, changes())

@@ -4,6 +4,7 @@ A scene declares the actions that it leads to. Their real planners run, and must
 """
 
 import gzip
+import hashlib
 import json
 import logging
 import os
@@ -73,6 +74,21 @@ class Stage:
         revision = self.oracle.call(address, "kv/range", key=encode("first"))["header"]["revision"]
         self.oracle.call(address, "kv/compaction", revision=revision, physical=True)
 
+    def beat(self, count):
+        """Production's load, after which no sampled write can be looked up."""
+        self.write("heartbeat", count)
+        self.compact()
+
+    def restore_by_hand(self, host, snapshot, **flags):
+        """The replaced data stays in `member.old`."""
+        host.path("/opt/saved.db").write_bytes(snapshot)
+        host.stop()
+        host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
+        flags |= {"name": "m1", "initial_cluster": f"m1={host.peer_url}", "initial_advertise_peer_urls": host.peer_url}
+        host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")), **flags)
+        host.path("/srv/restored/member").rename(host.path(MEMBER))
+        host.start()
+
     def evidence(self):
         """The IDs of what `doctor` finds on the hosts."""
         return set(re.findall(r'"id": "(data-damaged|log-missing)"', json.dumps(self.run("doctor member-down", 1))))
@@ -112,10 +128,13 @@ class Stage:
 
 @scene(size=3)
 def quiet(stage):
-    """Old copies of this cluster, an unreadable file, a neighbour, and a member that was removed on purpose."""
+    """Old copies of this cluster, also packed or half written, a neighbour, and a member that was removed."""
     first, _, removed = stage.hosts
     stage.save_from_cron(first)
     first.path(SNAPSHOT).with_name("etcd-broken.db").write_bytes(os.urandom(8224))
+    saved = first.path(SNAPSHOT).read_bytes()
+    first.path(f"{SNAPSHOT}.gz").write_bytes(gzip.compress(saved))
+    first.path("/srv/etcd.db.part").write_bytes(saved[:16384])
     first.stop()
     shutil.copytree(first.path(MEMBER), first.path(f"{MEMBER}.old"))
     first.start()
@@ -129,7 +148,7 @@ def quiet(stage):
     stage.recover(steps=[])
     assert "recover.unlisted" in stage.messages
     removed.power_off()
-    stage.compact()
+    stage.beat(5)
     stage.recover(steps=[])
     assert not first.exists("/srv/has-run")
 
@@ -147,7 +166,7 @@ def emptied(stage):
     stage.stops_at("writes-elsewhere", 1)
     packed = host.path(f"{SNAPSHOT}.gz")
     packed.write_bytes(gzip.compress(host.path(SNAPSHOT).read_bytes()))
-    shutil.copystat(host.path(SNAPSHOT), packed)
+    os.utime(packed, (time.time() + 60,) * 2)  # it was copied here after the loss
     host.path(SNAPSHOT).unlink()
     stage.run(f"{stage.stops_at('writes-elsewhere', 1)} --yes")
     assert stage.has("first")
@@ -197,14 +216,17 @@ def still_forced(stage):
 
 @scene(actions.Reset, size=3)
 def forced_on_a_stale_member(stage):
+    """Its heartbeats do not outweigh one key."""
     stale, *others = stage.hosts
+    stage.beat(2)
     stale.stop()
     stage.write("late")
+    stage.write("heartbeat")
     for host in others:
         host.kill()
     stale.write(stale.settings_path, f"{stale.read(stale.settings_path)}\nETCD_FORCE_NEW_CLUSTER=true\n")
     stale.start()
-    stage.write("new", 1)
+    stage.beat(40)
     assert stage.stops_at("two-histories", 3) == "recover --from m2"
     stage.recover("--from m2", steps=["recover reset"])
     assert "FORCE" not in stale.read(stale.settings_path)
@@ -257,23 +279,70 @@ def restored_apart(stage):
 
 
 @scene()
+def restored_under_load(stage):
+    """Heartbeats and compactions hide no lost key, and a choice holds on every machine."""
+    (host,) = stage.hosts
+    stage.beat(3)
+    saved = stage.oracle.snapshot()
+    stage.write("orders/lost")
+    stage.beat(20)
+    stage.restore_by_hand(host, saved)
+    stage.write("orders/new")
+    stage.beat(60)
+    copies = stage.run("recover --yes", 1)["result"]["copies"]
+    assert [copy["prefixes"] for copy in copies] == [[{"prefix": "orders/", "count": 1}]] * 2
+    (step,) = stage.run(f"recover --from m1:{MEMBER}.old --dry-run")["result"]["steps"]
+    lost = step["result"]["lost_writes"]
+    assert [(keys["own"]["names"], keys["conflicts"]["names"]) for keys in lost["keys"]] == [
+        (["orders/new"], ["heartbeat"])
+    ]
+    assert lost["members"][0]["first_revision"] == 2
+    stage.recover("--from m1", steps=[""])
+    stage.operator.log_in(["m1"])
+    stage.recover(steps=[])
+    assert "copy.settled" in stage.messages
+
+
+@scene(size=3)
+def one_log_and_other_keys(stage):
+    """The hosts were restored from different snapshots of the same revision."""
+    stage.write("orders/a", 1)
+    saved = stage.oracle.snapshot()
+    other = saved[:-32].replace(b"orders/a", b"orders/b")
+    members = ",".join(f"{host.name}={host.peer_url}" for host in stage.hosts)
+    for host in stage.hosts:
+        host.erase_data()
+    for host, snapshot in zip(stage.hosts, (saved, saved, other + hashlib.sha256(other).digest()), strict=True):
+        host.path("/opt/saved").write_bytes(snapshot)
+        flags = {"name": host.name, "initial_cluster": members, "initial_advertise_peer_urls": host.peer_url}
+        host.restore_snapshot(str(host.path("/opt/saved")), str(host.path("/srv/restored")), **flags)
+        host.path("/opt/saved").unlink()
+        host.path("/srv/restored/member").rename(host.path(MEMBER))
+        host.start()
+    stage.beat(20)
+    stage.stops_at("two-histories", 3)
+    for source, lost_key in (("m1", "orders/b"), ("m3", "orders/a")):
+        (step,) = stage.run(f"recover --from {source} --dry-run")["result"]["steps"]
+        lost = step["result"]["lost_writes"]
+        assert (lost["state"], lost["keys"][0]["own"]["names"]) == ("some", [lost_key])
+
+
+@scene()
 def restored_with_a_bump(stage):
     (host,) = stage.hosts
-    host.path("/opt/saved.db").write_bytes(stage.oracle.snapshot())
+    saved = stage.oracle.snapshot()
     stage.write("late")
     stage.save_from_cron(host)
-    host.stop()
-    host.path(MEMBER).rename(host.path(f"{MEMBER}.old"))
-    flags = {"name": "m1", "initial_cluster": f"m1={host.peer_url}", "initial_advertise_peer_urls": host.peer_url}
-    flags |= {"bump_revision": 10**9, "mark_compacted": True}
-    host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")), **flags)
-    host.path("/srv/restored/member").rename(host.path(MEMBER))
-    host.start()
+    stage.restore_by_hand(host, saved, bump_revision=10**9, mark_compacted=True)
     stage.write("new", 1)
-    assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{MEMBER}.old"
+    assert stage.stops_at("writes-elsewhere", 1) == f"restore m1:{MEMBER}.old --merge"
     shutil.rmtree(host.path(f"{MEMBER}.old"))
-    assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{SNAPSHOT}"
+    assert stage.stops_at("writes-elsewhere", 1) == f"restore m1:{SNAPSHOT} --merge"
     assert "copy.skipped" in stage.messages, "the replaced data is gone"
+    stage.run(f"restore m1:{SNAPSHOT} --merge --yes")
+    stage.oracle.call(host.address, "kv/deleterange", key=encode("late"))
+    stage.recover(steps=[])
+    assert "copy.settled" in stage.messages
     host.erase_data()
     stage.run(f"restore {host.path('/opt/saved.db')} --yes")
     stage.recover(steps=[])

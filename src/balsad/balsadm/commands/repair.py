@@ -15,7 +15,17 @@ from balsad.balsadm.commands.flags import (
     text,
     texts,
 )
-from balsad.balsadm.commands.shapes import LOST_WRITES, PUT_BACK, REBUILT, REPAIR, REPLACED, RESPONSIBLE, TEXT, Maybe
+from balsad.balsadm.commands.shapes import (
+    COPY,
+    LOST_WRITES,
+    PUT_BACK,
+    REBUILT,
+    REPAIR,
+    REPLACED,
+    RESPONSIBLE,
+    TEXT,
+    Maybe,
+)
 from balsad.ctl.command import Command
 from balsad.ctl.flags import Flag
 
@@ -52,7 +62,7 @@ def commands() -> list[Command]:
                 "situation": str,
                 "plan": [str],
                 "steps": [{"command": str, "code": int, "result": {}}],
-                "copies": [{"name": str, "kind": str, "revision": int, "is_damaged": bool}],
+                "copies": [COPY],
             },
             commands=_recover(),
         ),

@@ -150,7 +150,23 @@ POINT: Final = {
         **dict.fromkeys(("backup", "time", "timeline", "target"), Maybe(str)),
     },
 }
+_PREFIXES: Final = [{"prefix": str, "count": int}]
+COPY: Final = {
+    "name": str,
+    "kind": str,
+    "revision": int,
+    "is_damaged": bool,
+    "owner": str,
+    "continued_by": str,
+    "keys": Maybe(int),
+    "own_keys": Maybe(int),
+    "prefixes": Maybe(_PREFIXES),
+}
+_KEY_LIST: Final = {"count": int, "summary": str, "names": [str]}
 LOST_WRITES: Final = {
+    "keys": [
+        {"members": [str], "own": _KEY_LIST, "conflicts": _KEY_LIST, "deleted": _KEY_LIST, "may_be_deleted": bool}
+    ],
     "state": str,
     "count": int,
     "is_open": bool,

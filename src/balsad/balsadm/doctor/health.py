@@ -36,7 +36,6 @@ from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
 from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.evidence import DataState
 from balsad.balsadm.survey.facts import Facts, address, members_of
 from balsad.client.client import Client
@@ -81,6 +80,10 @@ def examine(
 
         facts = with_sample(sources, survey, uses_ssh=inspects_hosts, ids=ids)
     facts = gather(sources, facts, needs(ids), ids, root, uses_ssh=inspects_hosts)
+    if facts.divergent and facts.are_copies_read:
+        from balsad.balsadm.survey.copies.comparison import with_divergent_members
+
+        facts = with_divergent_members(sources, facts, survey.visits)
     if CERTIFICATES in needs(ids) and depth.is_thorough:
         from balsad.balsadm.doctor.hosts import with_stored_certificates
 
@@ -235,13 +238,13 @@ def _is_settled(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
     if finding.id != "data-lost":
         return False
     from balsad.balsadm.backup.timelines.health import OVERTAKEN
-    from balsad.balsadm.survey.copies.choices import declined_until
+    from balsad.balsadm.survey.copies.choices import read_choice
 
     if facts.are_copies_read:
         return finding.facts.get("state") == OVERTAKEN
     cluster_id = next((member.cluster_id for member in facts.members if member.is_alive), "")
-    current = DataCopy(kind=CopyKind.MEMBER, name="", cluster_id=cluster_id, revision=health.revision)
-    return 0 < health.lost_ms / 1000 <= declined_until(current, began_at=0)
+    choice = read_choice(cluster_id, health.revision)
+    return choice is not None and choice.until is not None and 0 < health.lost_ms / 1000 <= choice.until
 
 
 def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:

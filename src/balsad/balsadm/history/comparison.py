@@ -83,6 +83,8 @@ class Side:
     """The keys that only this side has created or changed."""
     leased: Sequence[bytes] = ()
     """Those of `own` that have a lease."""
+    further: Sequence[bytes] = ()
+    """The conflicts in which this side's version can follow from the other's, which may not have written at all."""
     deleted: Sequence[bytes] = ()
     """The keys that this side has deleted, and the other has unchanged."""
     is_continued: bool = False
@@ -117,6 +119,7 @@ class Unknown:
     """In place of a reading or a comparison that could not be made."""
 
     reason: str
+    needs_login: bool = False
 
 
 def compare(ours: KeySet, theirs: KeySet) -> Comparison:
@@ -165,15 +168,20 @@ def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
     like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
     """
     limit = _last_possibly_shared(ours, theirs)
-    agreeing = set()
-    for key, packed in ours.entries.items():
-        if packed == theirs.entries.get(key):
-            agreeing.add(_unpack(packed).mod_revision)
     disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
-    disagreeing -= agreeing
+    undisputed = min(limit, min(disagreeing, default=limit))
+    common, agreeing = None, set()
+    for key, packed in ours.entries.items():
+        if packed != theirs.entries.get(key):
+            continue
+        revision = _unpack(packed).mod_revision
+        if revision >= undisputed:
+            agreeing.add(revision)
+        elif common is None or revision > common:
+            common = revision
 
-    common, balance, best_balance = None, 0, 0
-    for revision in sorted([*agreeing, *disagreeing]):
+    balance = best_balance = 0
+    for revision in sorted(agreeing | disagreeing):
         if revision > limit:
             break
         balance += 1 if revision in agreeing else -1
@@ -198,8 +206,12 @@ def _last_possibly_shared(ours: KeySet, theirs: KeySet) -> int:
 
 
 def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
-    """The revisions at which `side` has created a key that the other side lacks."""
-    return {entry.create_revision for _, entry, other_entry in _differing(side, other) if other_entry is None}
+    """The revisions at which `side` has created a key, and the other side has not created the same one."""
+    revisions = set()
+    for _, entry, other_entry in _differing(side, other):
+        if other_entry is None or other_entry.create_revision != entry.create_revision:
+            revisions.add(entry.create_revision)
+    return revisions
 
 
 # ---- what each side has done since
@@ -207,7 +219,7 @@ def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
 
 def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[bytes]) -> Side:
     """Classify the keys of one side. Those that both sides have changed are added to `conflicts`."""
-    own = []
+    own, further = [], []
     for key, entry, other_entry in _differing(side, other):
         if other_entry is None:
             is_own = not _has_deleted(other, entry, common)
@@ -219,6 +231,8 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
             own.append(key)
         elif entry.mod_revision > common:
             conflicts.add(key)
+            if other_entry is not None and _can_follow(entry, other_entry, other_entry.mod_revision):
+                further.append(key)
 
     deleted = []
     for key, other_entry, own_entry in _differing(other, side):
@@ -231,6 +245,7 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
         key_count=len(side.entries),
         own=own,
         leased=[key for key in own if _unpack(side.entries[key]).is_leased],
+        further=sorted(further),
         deleted=sorted(deleted),
         is_continued=_continues(other, side),
         users=_only_in(side.users, other.users),

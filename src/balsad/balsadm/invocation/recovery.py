@@ -31,7 +31,7 @@ from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.copies.choices import record_choice
+from balsad.balsadm.survey.copies.settling import settle_declined
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, RestoreCopy, StartMembers
@@ -50,6 +50,7 @@ _PASSING: Final = (
     SituationId.UNEXPLAINED,
 )
 """Situations that an election or a start also causes, for a few seconds."""
+_LOST_WRITES: Final = (SituationId.WRITES_ELSEWHERE, SituationId.UNCOMPARED)
 _UNCHANGED: Final = (USAGE, REFUSED)
 _HOSTS_S: Final = 120.0
 
@@ -105,7 +106,7 @@ class Recovery:
                 self.dialog.hand_over(report, situation, has_failed=action is not None)
                 # Lost writes of a cluster that serves are an error that was found, as in `doctor`.
                 is_found = report.members or report.facts.refused_access
-                is_refusal = action is None and is_found and situation.id is not SituationId.WRITES_ELSEWHERE
+                is_refusal = action is None and is_found and situation.id not in _LOST_WRITES
                 self.output.code = REFUSED if is_refusal else FAILED
                 return
             self.attempted.add(action)
@@ -214,7 +215,7 @@ class Recovery:
         declined = [copy for copy in report.facts.copies if copy.is_missed]
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
         self.context.confirm(plan)
-        record_choice(report.facts.copies)
+        settle_declined(self.context, report.facts, report.visits)
         self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
 
     def _operate(self, report: Report, situation: Situation, action: Operate) -> None:

@@ -255,7 +255,7 @@ class Output:
             return
         self.note(f"problem.{problem.id}", **problem.facts)
         if problem.way_out:
-            self.note(f"situation.{problem.way_out['id']}", **problem.way_out)
+            self.note(self.text.variant("situation", problem.way_out), **problem.way_out)
             self.log(f"    {self.record_next(commands)[0]}")
             for command in self.next_commands[1:]:
                 self.log("    " + self.text.otherwise({"situation": problem.way_out}, command))

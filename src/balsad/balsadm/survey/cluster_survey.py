@@ -107,10 +107,24 @@ class ClusterSurvey:
     """Why no endpoint supplied the member list. `members` then come from the hosts or from the record."""
     visits: Mapping[str, Visit] = field(default_factory=dict)
     """By member name."""
+    has_used_ssh: bool = False
 
 
 def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
     """Raises Problem only for what the operator must correct first, such as a wrong password."""
+    survey = survey_members(sources, depth)
+    if not (depth.is_thorough and survey.facts.members and survey.facts.repair is None):
+        return survey
+    from balsad.balsadm.hosts.inspection import surveying_once
+    from balsad.balsadm.survey.copies.comparison import with_copies
+
+    # A lead may be a host that was replaced years ago.
+    with visiting_hosts(replace(depth, may_prompt=False, uses_ssh=survey.has_used_ssh)), surveying_once():
+        return replace(survey, facts=with_copies(sources, survey.facts, survey.visits, uses_ssh=survey.has_used_ssh))
+
+
+def survey_members(sources: Sources, depth: Depth) -> ClusterSurvey:
+    """`take_survey` without the copies of the data."""
     session = sources.session
     session.needs_login = False
     members, failure = _probe(session)
@@ -130,14 +144,7 @@ def take_survey(sources: Sources, depth: Depth) -> ClusterSurvey:
         renew_deadline()
         visits = _visit_hosts(sources, facts, members, depth)
     facts = replace(_with_visits(facts, visits), refused_access=_refused_access(session, members, failure))
-    if depth.is_thorough and facts.members and facts.repair is None:
-        from balsad.balsadm.hosts.inspection import surveying_once
-        from balsad.balsadm.survey.copies.comparison import with_copies
-
-        # A lead may be a host that was replaced years ago.
-        with visiting_hosts(replace(depth, may_prompt=False)), surveying_once():
-            facts = with_copies(sources, facts, visits)
-    return ClusterSurvey(facts, members, failure, visits)
+    return ClusterSurvey(facts, members, failure, visits, depth.uses_ssh)
 
 
 def _refused_access(

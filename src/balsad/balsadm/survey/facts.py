@@ -205,8 +205,6 @@ class Facts:
     discarded_writes: Mapping[str, int] = field(default_factory=dict)
     """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False
-    placed_by_hand: frozenset[str] = frozenset()
-    """The servers whose hosts were searched, and do not show that balsadm has installed their data."""
     installed: tuple[KnownMember, ...] = ()
     """The servers that are set up for this cluster at peer URLs that its member list lacks."""
     has_errors: bool = False

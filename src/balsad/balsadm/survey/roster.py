@@ -22,6 +22,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
@@ -29,7 +30,6 @@ from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.configured import configured_members
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.data.histories import covers_every_quorum, has_same_history
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
 from balsad.server.offline.db_file import open_view
@@ -248,10 +248,22 @@ class _Search:
             not logs or any(data.position.has_writes for data in logs),  # members may have restarted empty
             len(in_file),
             len(anywhere),
-            # A rebuild raises the revision. The cluster that it has replaced may survive on a removed member.
-            max((data.position.db_revision // REVISIONS_AHEAD for data in exact), default=0),
+            # The cluster that a rebuild has replaced may survive on a removed member.
+            max(self._rebuilds(exact), default=0),
             0 if listed is None else len(listed.members),
         )
+
+    def _rebuilds(self, members: Sequence[_Data]) -> list[int]:
+        """The revisions at which balsadm has started their data. The hosts are asked only if there are two clusters."""
+        if len({listed.cluster_id for listed in self._lists()}) < 2:
+            return []
+        revisions = []
+        for data in members:
+            with suppress(Problem):  # like a host that cannot be inspected, it gives no evidence
+                origin = read_origin(data.host)
+                if origin is not None and origin.record is not None and origin.record.rebuilt_at is not None:
+                    revisions.append(origin.record.rebuilt_at)
+        return revisions
 
     def _is_in_file(self, lead: KnownMember) -> bool:
         return lead.name in self.host_names or any(_has_endpoint(lead, url) for url in self.endpoints)

@@ -94,9 +94,9 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
         TableRule(
             sources.other_histories,
-            (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE),
+            (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE, Id.UNCOMPARED),
             "A second cluster uses these addresses, or a server, a file or a backup has writes that the cluster lacks",
-            "`--from COPY`",
+            "`restore COPY --merge` or `--from COPY`; make a copy readable that could not be compared",
         ),
         TableRule(
             blockers.changed_addresses,
@@ -161,7 +161,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             sources.best_source,
             (Id.MAJORITY_WITHOUT_DATA, Id.MORE_ELSEWHERE, Id.ONLY_DAMAGED_DATA, Id.BACKUP_ONLY, Id.FOUND_COPY),
             "A copy of the data is left",
-            "By the copy with the most writes: `recover quorum`, `recover data`, `restore latest` or `--from COPY`",
+            "By the copy with the most keys: `recover quorum`, `recover data`, `restore latest` or `--from COPY`",
         ),
         TableRule(sources.no_source, (Id.NO_DATA,), "No copy was found", "`--from FILE`"),
     ),

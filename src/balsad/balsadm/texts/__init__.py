@@ -63,12 +63,18 @@ class Texts:
         sentences += (self(f"detail.{fields['id']}", **fields) for fields in facts.get("details", ()))
         for kind in ("evidence", "situation", "advice"):  # what the member's host shows, and the way out
             if isinstance(fields := facts.get(kind), Mapping):
-                sentences.append(self(f"{kind}.{fields['id']}", **fields))
+                sentences.append(self(self.variant(kind, fields), **fields))
         return ("" if self.language == "zh" else " ").join(sentences)
+
+    def variant(self, kind: str, fields: Mapping[str, Any]) -> str:
+        """The text ID `KIND.ID.VARIANT` if there is such a text, or else `KIND.ID`."""
+        general = f"{kind}.{fields['id']}"
+        specific = f"{general}.{fields.get('variant')}"
+        return specific if specific in self else general
 
     def otherwise(self, facts: Mapping[str, Any], command: str) -> str:
         """The line with a finding's second command. A situation says when that one applies."""
-        own = f"otherwise.{facts['situation']['id']}" if isinstance(facts.get("situation"), Mapping) else ""
+        own = self.variant("otherwise", facts["situation"]) if isinstance(facts.get("situation"), Mapping) else ""
         return self(own if own in self else "finding.otherwise", command=command)
 
     def reason(self, id: str, facts: Mapping[str, Any]) -> str:

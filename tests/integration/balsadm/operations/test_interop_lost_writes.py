@@ -308,7 +308,7 @@ def test_a_compaction_does_not_hide_the_writes_of_a_reinstalled_cluster(single):
 
     assert lost_after_compaction("") == (2, [])
     single.begin_anew()
-    assert lost_after_compaction("other") == (revision + 1, ["m1"])
+    assert lost_after_compaction("other") == (2, [])
 
 
 def write_keys(host: Host, prefix: str, count: int) -> int:
@@ -349,19 +349,38 @@ def test_the_log_of_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_
     assert ("m3", 2) in [(loss["member"], loss["first_revision"]) for loss in lost["members"]]
 
 
-def test_a_snapshot_is_not_taken_to_contain_writes_that_are_only_in_the_log(single):
-    write_keys(single[0], "old", 5)
-    snapshot = save_snapshot(single, "a.db")
-    single.begin_anew()
+def keep_writes_in_the_log(single: Hosts) -> None:
     single[0].stop()
     single[0].flags = ["--backend-batch-interval=1h"]
     single[0].write_script(single.initial)
     single[0].start()
     single.wait()
+
+
+def test_a_snapshot_is_not_taken_to_contain_writes_that_are_only_in_the_log(single):
+    write_keys(single[0], "old", 5)
+    snapshot = save_snapshot(single, "a.db")
+    single.begin_anew()
+    keep_writes_in_the_log(single)
     write_keys(single[0], "new", 5)
     single[0].kill()
 
-    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["unexamined"] == ["m1"]
+    lost = run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]
+
+    assert (lost["state"], lost["keys"][0]["own"]["summary"]) == ("some", "new/ (5)")
+
+
+def test_logged_writes_that_change_nothing_are_not_announced_as_lost(single):
+    keep_writes_in_the_log(single)
+    write_keys(single[0], "old", 5)
+    snapshot = save_snapshot(single, "a.db")
+    with Client([single[0].client_url], timeout=60) as client:
+        client.kv.delete("absent")
+    single[0].kill()
+
+    lost = run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]
+
+    assert (lost["state"], lost["keys"][0]["own"]["count"]) == ("none", 0)
 
 
 def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):

@@ -29,6 +29,7 @@ from balsad.balsadm.survey.facts import (
     Unread,
 )
 from balsad.balsadm.texts import LANGUAGES, Texts
+from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.sample_builder import SHORT, SLOW
 from tests.kit.certs.pki import Pki
 
@@ -133,7 +134,7 @@ def without_quorum(*members: MemberFacts, state: ClusterState = ClusterState.NO_
 
 EMPTIED = (
     DataCopy(kind=CopyKind.MEMBER, name=with_member(3).members[0].name, relation=Relation.CURRENT),
-    DataCopy(kind=CopyKind.SNAPSHOT, name="/saved.db", relation=Relation.PREDECESSOR),
+    DataCopy(kind=CopyKind.SNAPSHOT, name="/saved.db", relation=Relation.PREDECESSOR, comparison=own_keys(0, 5)),
 )
 PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "repair-runs": (replace(HEALTHY, repair=OpenRepair(id="20261218-prod", is_running=True)), "balsadm status --watch"),

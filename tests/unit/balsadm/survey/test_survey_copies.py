@@ -1,4 +1,4 @@
-"""How a copy relates to the current data, which files are read, and the record of the operator's choice."""
+"""Which copies are compared, what a comparison means, and which copies are settled. All on plain values."""
 
 from contextlib import closing
 from dataclasses import replace
@@ -6,86 +6,177 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.hosts.data_origin import DataOrigin, SettledRecord, parse_origin, parse_record
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
-from balsad.balsadm.survey.copies.choices import declined_until, is_exported
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
+from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
+from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
+from balsad.balsadm.survey.copies.packed import is_worth_opening
 from balsad.balsadm.survey.copies.reading import is_from_repair, is_placed_by_repair, worth_reading
-from balsad.balsadm.survey.copies.relations import (
-    CopyEvidence,
-    CurrentData,
-    count_discarded,
-    is_declined,
-    lacks_replaced_data,
-    relate,
-    unapplied_writes,
-)
-from balsad.balsadm.survey.data.histories import Match
+from balsad.balsadm.survey.copies.relations import relate
+from balsad.balsadm.survey.copies.screen import Screening, Sign, count_discarded, find_sign, unapplied_writes
+from balsad.balsadm.survey.data.histories import Match, Sampled
 from balsad.balsadm.survey.data.positions import DataPosition, read_log_end
+from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated, ranked
 from balsad.server.env.real import real_env
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.raft.messages import Entry, EntryType, HardState
 from balsad.server.storage.wal import INLINE, Wal, WalOptions
+from tests.kit.balsadm.key_histories import History
 
-SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
-CURRENT = CurrentData(revision=100, now=3000, began_at=2000)
-OLD = DataCopy(kind=CopyKind.SNAPSHOT, name="/old.db", revision=50, written_at=1000)
+DAY = 86400
+NOW = 1000 * DAY
+
+
+def position(revision, index, voters="123"):
+    members = tuple(KnownMember(name=id, id=id) for id in voters)
+    return DataPosition(name="", revision=revision, db_revision=revision, db_index=index, members=members)
+
+
+def origin(days_old, **fields):
+    return DataOrigin(created_at=NOW - days_old * DAY, placed_at=NOW - days_old * DAY, **fields)
+
+
+def cluster(days_old, **fields):
+    return CurrentData(position=position(500, 600), now=NOW, origin=origin(days_old, **fields))
+
+
+def file(days_old, kind=CopyKind.SNAPSHOT):
+    return DataCopy(kind=kind, name="copy", revision=50, written_at=NOW - days_old * DAY, mark="mark")
+
+
+YOUNG, RESTORED, ESTABLISHED = cluster(1), cluster(1, is_restored=True), cluster(200)
+PAST = Screening(position=position(50, 60))
+FORMER = file(2, CopyKind.UNLISTED)
+SCREENS = {
+    "own snapshot of months ago": (file(90), PAST, ESTABLISHED, None),
+    "directory from before an upgrade": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
+    "a member was replaced since": (file(2), Screening(position=position(50, 60, "124")), ESTABLISHED, None),
+    "removed member with nothing new": (FORMER, replace(PAST, is_confirmed=True), ESTABLISHED, None),
+    "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
+    "higher revision": (file(0), Screening(position=position(501, 590)), YOUNG, Sign.AHEAD),
+    "higher index": (file(0), Screening(position=position(50, 601)), YOUNG, Sign.AHEAD),
+    "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, Sign.OTHER_WRITE),
+    "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, Sign.REVISION_JUMP),
+    "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
+    "former member": (FORMER, PAST, ESTABLISHED, Sign.LEFT),
+    "copied here since": (file(0), replace(PAST, sampled=Sampled(lacks_every_key=True)), YOUNG, Sign.REPLACED),
+    "newer data": (file(2), PAST, YOUNG, Sign.REPLACED),
+}
+
+
+@pytest.mark.parametrize("name", SCREENS)
+def test_a_copy_is_compared_only_after_a_sign_of_a_break(name):
+    copy, screening, current, sign = SCREENS[name]
+
+    assert find_sign(copy, screening, current) is sign
 
 
 @pytest.mark.parametrize(
-    ("copy", "samples", "current", "relation"),
+    ("days_old", "current", "is_opened"),
+    [(90, ESTABLISHED, False), (300, ESTABLISHED, False), (0, YOUNG, False), (2, YOUNG, True), (0, RESTORED, True)],
+)
+def test_a_packed_snapshot_of_the_clusters_own_past_is_not_transferred(days_old, current, is_opened):
+    assert is_worth_opening(StoredFile("/etcd.gz", NOW - days_old * DAY, 10 << 20), current, 30 << 20) is is_opened
+
+
+def shared():
+    return History().beat(1).create("/app/", 5).beat(3)
+
+
+def related(copy, theirs, ours, current=RESTORED, screening=PAST, own_origin=None):
+    copy = replace(copy, revision=theirs.keys().revision, comparison=compare(ours.keys(), theirs.keys()))
+    return replace(copy, relation=relate(copy, screening, current, own_origin))
+
+
+FORKS = {
+    "an earlier state": (shared(), shared().beat(9).create("/new/", 2), Relation.CONTAINED),
+    "a later state": (shared().create("/lost/", 2).beat(9), shared(), Relation.AHEAD),
+    "keys behind heartbeats": (shared().create("/lost/", 2).beat(9), shared().beat(50), Relation.DIVERGED),
+    "keys behind a bump": (shared().create("/lost/", 2), shared().fork(10**9).beat(5), Relation.DIVERGED),
+    "expired keys": (shared().create("/events/", 2, lease=7), shared().fork(10**9).beat(5), Relation.CONTAINED),
+    "a deletion that was undone": (shared().write({b"/app/0": None}), shared(), Relation.CONTAINED),
+    "that, and a lost key": (shared().write({b"/app/0": None, b"/lost": b"1"}), shared(), Relation.DIVERGED),
+    "an update of the last key": (shared().write({b"/app/4": b"new"}), shared().beat(9), Relation.DIVERGED),
+}
+
+
+@pytest.mark.parametrize("name", FORKS)
+def test_a_file_is_related_by_its_keys(name):
+    theirs, ours, relation = FORKS[name]
+
+    assert related(file(2), theirs, ours).relation is relation
+
+
+def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():
+    theirs = shared().create("/jobs/", 1)
+    ours = theirs.fork().write({b"/jobs/0": None})
+
+    assert related(file(2), theirs, ours).is_missed
+    assert not related(file(2), theirs, ours, screening=replace(PAST, is_confirmed=True)).is_missed
+
+
+@pytest.mark.parametrize(
+    ("copy", "current", "own_origin", "relation"),
     [
-        (OLD, {SAME, UNKNOWN}, CURRENT, Relation.CONTAINED),
-        (OLD, {UNKNOWN}, CURRENT, Relation.CONTAINED),
-        (replace(OLD, revision=101), {SAME}, CURRENT, Relation.AHEAD),
-        (OLD, {SAME, DIFFERENT}, CURRENT, Relation.DIVERGED),
-        (OLD, {DIFFERENT}, CURRENT, Relation.PREDECESSOR),
-        (OLD, {DIFFERENT}, replace(CURRENT, now=1e8), Relation.DIVERGED),
-        (OLD, {DIFFERENT}, replace(CURRENT, began_at=0), Relation.DIVERGED),
-        (replace(OLD, written_at=2500), {DIFFERENT}, CURRENT, Relation.FOREIGN),
-        (replace(OLD, written_at=2500, kind=CopyKind.MEMBER), {DIFFERENT}, CURRENT, Relation.DIVERGED),
+        (file(2), YOUNG, None, Relation.PREDECESSOR),
+        (file(0), YOUNG, None, Relation.PREDECESSOR),
+        (file(0, CopyKind.DIRECTORY), YOUNG, None, Relation.DIVERGED),
+        (file(0, CopyKind.DIRECTORY), ESTABLISHED, None, Relation.FOREIGN),
+        (file(200), RESTORED, None, Relation.DIVERGED),
+        (file(0, CopyKind.MEMBER), YOUNG, origin(200), Relation.PREDECESSOR),
+        (file(0, CopyKind.MEMBER), ESTABLISHED, origin(1), Relation.SUCCESSOR),
     ],
 )
-def test_a_copy_is_related_by_its_content(copy, samples, current, relation):
-    assert relate(copy, CopyEvidence(applied=copy.revision, samples=samples), current) is relation
+def test_without_a_common_history_the_side_that_has_started_empty_is_the_later(copy, current, own_origin, relation):
+    theirs, ours = History().create("/old/", 3), History().create("/new/", 9)
+
+    assert related(copy, theirs, ours, current, own_origin=own_origin).relation is relation
 
 
-@pytest.mark.parametrize(("began_at", "revision", "first"), [(2400, 500, "m1"), (1000, 50, "m3")])
-def test_the_side_that_has_started_empty_is_advised_last(began_at, revision, first):
-    other = DataCopy(kind=CopyKind.MEMBER, name="m3", revision=revision, written_at=2900)
-    relation = relate(other, CopyEvidence(applied=revision, samples={DIFFERENT}, began_at=began_at), CURRENT)
-    own = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=CURRENT.revision, relation=Relation.CURRENT)
+def test_keys_outrank_heartbeats_and_bumps_unless_they_are_settled_or_untrusted():
+    ours = shared().create("/ours/", 2)
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=ours.keys().revision, relation=Relation.CURRENT)
+    busy = related(FORMER, shared().fork(10**9).create("/busy/", 1).beat(100), ours)
+    rich = related(FORMER, shared().create("/rich/", 3), ours)
+    order = [rich, current, busy, replace(rich, is_trusted=False), replace(rich, is_settled=True)]
 
-    assert ranked([own, replace(other, relation=relation)])[0].name == first
-
-
-def test_a_raised_revision_explains_an_old_directory_only_after_a_repair_by_balsadm():
-    raised, directory = replace(CURRENT, revision=REVISIONS_AHEAD + 20), replace(OLD, kind=CopyKind.DIRECTORY)
-
-    assert not is_declined(directory, raised)
-    assert not is_declined(directory, replace(raised, now=1e8, is_exported=True))
-    assert is_declined(directory, replace(raised, is_rebuilt=True))
+    assert ranked(reversed(order)) == order
 
 
-@pytest.mark.parametrize("reason", [{"is_rebuilt": True}, {"is_exported": True}, {"now": 1e8}, {"began_at": 0}])
-def test_a_raised_revision_explains_a_newer_snapshot_unless_it_was_recently_raised_by_hand(reason):
-    raised = replace(CURRENT, revision=REVISIONS_AHEAD + 20)
+def test_a_leftover_is_settled_only_if_it_and_the_clusters_data_are_known_to_be_old():
+    assert is_outdated(file(201), ESTABLISHED)
+    assert not is_outdated(file(201), YOUNG)
+    assert not is_outdated(file(2), ESTABLISHED)
+    assert not is_outdated(file(201), replace(ESTABLISHED, origin=None))
+    assert not is_outdated(replace(file(201), written_at=0), ESTABLISHED)
 
-    assert not is_declined(OLD, raised)
-    assert is_declined(OLD, replace(raised, **reason))
+
+@pytest.mark.parametrize(
+    ("covering", "other"),
+    [
+        (Choices(marks=frozenset({"mark"})), Choices(marks=frozenset({"other"}))),
+        (Choices(rebuilt_at=51), Choices(rebuilt_at=50)),
+        (Choices(until={CopyKind.SNAPSHOT: NOW}), Choices(until={CopyKind.SNAPSHOT: NOW - 3 * DAY})),
+    ],
+)
+def test_a_choice_covers_only_the_copies_that_it_was_made_against(covering, other):
+    assert is_declined(file(2), replace(YOUNG, choices=covering))
+    assert not is_declined(file(2), replace(YOUNG, choices=other))
 
 
-def test_a_member_with_the_lost_writes_is_the_data_that_a_restore_replaced():
-    restored = replace(CURRENT, is_restored=True)
+@pytest.mark.parametrize(("born", "created_at"), [("100", 100), ("0", 200), ("?", 200), ("W", 200)])
+def test_without_a_birth_time_the_oldest_file_bounds_the_age(born, created_at):
+    output = f"born {born}\nmodified 900\nmodified 200\nmoved 500"
 
-    assert lacks_replaced_data([OLD], restored)
-    assert not lacks_replaced_data([DataCopy(kind=CopyKind.MEMBER, name="m3", relation=Relation.AHEAD)], restored)
+    assert parse_origin(output) == DataOrigin(created_at=created_at, placed_at=500)
 
 
 def test_an_earlier_repair_does_not_account_for_data_that_was_created_after_it():
-    moved = (StoredFile("/data/member.20261218-151200_042a1b2c", 1000, 0),)
+    listing = HostListing(moved=(StoredFile("/data/member.20261218-151200_042a1b2c", NOW - DAY, 0),))
 
-    assert is_placed_by_repair(HostListing(began_at=1000, moved=moved))
-    assert not is_placed_by_repair(HostListing(began_at=1001, moved=moved))
+    assert is_placed_by_repair(listing, origin(1))
+    assert not is_placed_by_repair(listing, origin(0))
 
 
 def test_an_entry_above_the_commit_index_counts_only_if_a_quorum_has_it():
@@ -111,8 +202,9 @@ def test_writes_that_a_forced_start_cuts_off_count_unlike_those_of_a_deposed_lea
 
 def test_the_last_snapshot_before_a_loss_is_read_however_many_follow_it():
     files = tuple(StoredFile(f"/backup/{time}.db", time, 20512) for time in range(9000, 0, -1))
+    emptied = DataOrigin(created_at=40, placed_at=40)
 
-    assert [file.written_at for file in worth_reading(HostListing(40, (), files))] == [9000, 8999, 40, 39]
+    assert [file.written_at for file in worth_reading(HostListing(snapshots=files), emptied)] == [9000, 8999, 40, 39]
 
 
 def test_only_balsadms_own_stamp_marks_a_directory_as_confirmed():
@@ -120,22 +212,21 @@ def test_only_balsadms_own_stamp_marks_a_directory_as_confirmed():
     assert not is_from_repair(StoredFile("/data/member.20261218-151200", 0, 0))
 
 
-def test_a_stored_choice_holds_until_the_cluster_is_emptied_or_restored(tmp_path, monkeypatch):
+def test_the_stored_record_of_a_host_is_read_unless_it_is_damaged_or_newer():
+    stored = '{"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041, "marks": ["57-61-0a1b2c3d"]}'
+
+    assert parse_record(stored) == SettledRecord(revision=1000000090, rebuilt_at=1000000041, marks=("57-61-0a1b2c3d",))
+    assert [parse_record(text) for text in (stored[:30], stored.replace("1", "2", 1), "[]")] == [None] * 3
+
+
+def test_stored_choices_of_this_machine_hold_until_the_cluster_is_behind_them(tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
     (tmp_path / "choices").mkdir()
     (tmp_path / "choices/c1.json").write_text('{"format": 1, "at": 2500.5, "revision": 41, "until": 1000.0}')
-    current = DataCopy(kind=CopyKind.MEMBER, name="m1", cluster_id="c1", revision=50)
-
-    assert declined_until(current, began_at=2000) == 1000
-    assert declined_until(current, began_at=2600) == 0
-    assert declined_until(replace(current, revision=40), began_at=2000) == 0
-
-
-def test_a_stored_export_accounts_only_for_the_restore_that_follows_it(tmp_path, monkeypatch):
-    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
-    (tmp_path / "choices").mkdir()
+    (tmp_path / "choices/c2.json").write_text('{"format": 1, "at": 2.5, "revision": 41, "until": 1.0, "marks": ["m"]}')
     (tmp_path / "choices/exported.json").write_text('{"format": 1, "at": 2500.5, "revision": 1000000041}')
-    current = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=REVISIONS_AHEAD + 50)
 
-    assert [is_exported(current, began_at) for began_at in (2499, 2500, 1e6)] == [False, True, False]
-    assert not is_exported(replace(current, revision=2 * REVISIONS_AHEAD), 2500)
+    assert read_choice("c1", 50) == LocalChoice(at=2500.5, revision=41, until=1000)
+    assert read_choice("c1", 40) is None
+    assert read_choice("c2", 50).marks == ("m",)
+    assert read_choice(EXPORTED, 1000000050) == LocalChoice(at=2500.5, revision=1000000041)

@@ -15,6 +15,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.history.comparison import Unknown
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.conditions import Answers
@@ -27,6 +28,7 @@ from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.situation import Question, SituationId
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member
+from tests.kit.balsadm.compared_copies import own_keys
 
 EXAMINED = HostEvidence(access=HostAccess.EXAMINED, host="host", data_dir="/data")
 UNMOUNTED = Obstacle(id="unmounted", command="mount /data", facts={"source": "/dev/sdb", "origin": "/etc/fstab"})
@@ -70,11 +72,12 @@ OTHER_STATES = {
 
 
 def copy(kind, name, revision, relation=Relation.DIVERGED, **fields):
+    fields.setdefault("comparison", own_keys(0, 5))
     return DataCopy(kind=kind, name=name, revision=revision, relation=relation, **{"path": name, **fields})
 
 
 def backups(revision):
-    return SimpleNamespace(latest_revision=revision, target="/backups", stored_ms=1000)
+    return SimpleNamespace(latest_revision=revision, target="/backups", stored_ms=1000, is_of_other_cluster=False)
 
 
 def with_last(facts, **fields):
@@ -130,13 +133,25 @@ def test_a_member_that_runs_without_its_log_does_not_count_for_a_quorum(health):
 
 
 @pytest.mark.parametrize(
-    ("by_hand", "first"), [({"m3"}, "balsadm recover member m3"), ((), "balsadm recover --from m3")]
+    ("revision", "count", "first"), [(10**9, 8, "balsadm recover member m3"), (20, 10, "balsadm recover --from m3")]
 )
-def test_revisions_that_a_restore_by_hand_has_skipped_are_no_writes(by_hand, first):
-    restored = copy(CopyKind.MEMBER, "m3", 10**9 + 20)
-    facts = survey("up", "up", "stopped", copies=(restored,), placed_by_hand=frozenset(by_hand))
+def test_the_servers_with_more_keys_of_their_own_are_advised_whatever_their_revision(revision, count, first):
+    other = copy(CopyKind.MEMBER, "m3", revision, comparison=own_keys(9, count))
 
-    assert situations(facts)[0].command == first
+    assert situations(survey("up", "up", "stopped", copies=(other,)))[0].command == first
+
+
+def test_a_merge_is_advised_but_never_run():
+    situation = situations(survey("up", copies=(FORKED,)))[0]
+
+    assert (situation.action, situation.otherwise) == (None, "balsadm recover --from m1")
+    assert situation.way_back == "balsadm recover --from /saved.db --dry-run"
+
+
+def test_the_operators_choice_overrules_the_majority_of_hashes():
+    facts = survey("up", "up", "up", hashes=hashes(7, 7, 8))
+
+    assert situations(facts, Answers(source="m3"))[0].action == Reset("m3")
 
 
 def test_the_empty_db_file_of_a_failed_join_is_no_source():
@@ -179,7 +194,9 @@ def test_a_member_with_revisions_that_the_others_lack_is_offered_first():
     facts = survey("up", "up", "up")
     members = (facts.members[0], replace(facts.members[1], revision=110), facts.members[2])
     ahead = Rival(name="m2", endpoint="https://10.0.0.2:2379", cluster_id="c1", revision=110, is_member=True)
-    facts = replace(facts, members=members, rivals=(ahead,), recorded_id="c1")
+    facts = replace(
+        facts, members=members, rivals=(ahead,), copies=(copy(CopyKind.MEMBER, "m2", 110),), recorded_id="c1"
+    )
 
     assert situations(facts)[0].command == "balsadm recover --from m2"
     assert situations(facts, Answers(source="m2"))[0].action == Reset("m2")
@@ -263,7 +280,9 @@ EXPIRED = (CertificateFacts(about="m1", expires_at=1.0),)
 THREE = survey("up", "up", "up")
 ONE_DOWN = survey("up", "up", "stopped")
 RUNS = replace(EXAMINED, is_running=True, log_command="show log")
-SNAPSHOT = copy(CopyKind.SNAPSHOT, "/saved.db", 120)
+SNAPSHOT = copy(CopyKind.SNAPSHOT, "/saved.db", 120, Relation.AHEAD)
+FORKED = copy(CopyKind.SNAPSHOT, "/saved.db", 50, comparison=own_keys(9, 40))
+UNREAD = copy(CopyKind.SNAPSHOT, "/saved.db", 120, Relation.UNKNOWN, comparison=None, unknown=Unknown("no space"))
 FORMER = copy(CopyKind.UNLISTED, "m2", 120, peer_url="https://10.0.0.2:2380")
 SCALED = Finding(id="scaled-down", remedy="kubectl scale", facts={"members": "m2, m3"})
 FULL_DISK = Obstacle(id="disk-full", command="df", facts={"path": "/data", "free": "0 B"})
@@ -271,7 +290,7 @@ CLONE = replace(EXAMINED, data=DataState.OUTDATED, data_of="2", stop_command="st
 ORIGINAL = replace(THREE.members[1], name="2")
 EXAMPLES = [
     (THREE, "healthy", ""),
-    (replace(THREE, copies=(replace(SNAPSHOT, is_declined=True),)), "healthy", ""),
+    (replace(THREE, copies=(replace(SNAPSHOT, is_settled=True),)), "healthy", ""),
     (replace(THREE, has_errors=True), "unexplained", ""),
     (Facts(now=0), "not-found", ""),
     (Facts(now=0, endpoints=("host:2379",), refused_access=Refusal("ssh host id")), "no-access", "ssh host id"),
@@ -284,9 +303,15 @@ EXAMPLES = [
     (survey("up", copies=(FORMER,)), "two-histories", "recover --from m2"),
     (survey("up", copies=(SNAPSHOT,)), "writes-elsewhere", "recover --from /saved.db"),
     (survey("stopped", copies=(SNAPSHOT,)), "writes-elsewhere", "recover --from /saved.db"),
-    (survey("up", copies=(replace(SNAPSHOT, revision=50),)), "writes-elsewhere", "recover --from m1"),
+    (survey("up", copies=(FORKED,)), "writes-elsewhere", "restore /saved.db --merge"),
+    (survey("stopped", copies=(FORKED,)), "stopped", "recover"),
+    (survey("stopped", copies=(replace(SNAPSHOT, is_settled=True),)), "stopped", "recover"),
+    (survey("up", copies=(replace(FORKED, is_trusted=False),)), "writes-elsewhere", "recover --from m1"),
+    (survey("empty", copies=(replace(SNAPSHOT, is_trusted=False),)), "no-data", "recover --from FILE"),
+    (survey("up", copies=(UNREAD,)), "uncompared", "diff --from /saved.db"),
+    (survey("up", copies=(replace(UNREAD, unknown=Unknown("", True)),)), "uncompared", "recover --user root"),
     (
-        survey("up", copies=(replace(SNAPSHOT, revision=50, relation=Relation.PREDECESSOR),)),
+        survey("up", copies=(replace(SNAPSHOT, comparison=own_keys(30, 1, None), relation=Relation.PREDECESSOR),)),
         "writes-elsewhere",
         "recover --from /saved.db",
     ),
@@ -340,7 +365,7 @@ EXAMPLES = [
     (survey("off", "foreign", "stopped"), "two-histories", "recover --from m2"),
     (survey("up", "up", "unstarted"), "unstarted", "member remove 3 --gone"),
     (survey("up", "up", "readded"), "without-data", "recover member n3 --peer-url https://10.0.0.3:2380"),
-    (survey("up", rivals=(RIVAL,)), "two-histories", "recover --from m1"),
+    (survey("up", rivals=(RIVAL,)), "two-histories", "recover"),
     (survey("up", "up", "ahead"), "two-histories", "recover --from m3"),
     (survey("up", "up", "moved"), "address-changed", "recover --address m3=10.1.0.9"),
     (survey("moved", "off", "off"), "address-changed", "recover --address m1=10.1.0.9,m2=ADDRESS,m3=ADDRESS"),

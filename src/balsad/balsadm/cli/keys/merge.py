@@ -16,6 +16,7 @@ from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.merge import Merge
+from balsad.balsadm.survey.copies.settling import settle_merged
 from balsad.ctl.go_text import bytes_of
 
 _SHOWN: Final = 10
@@ -46,6 +47,8 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
         _list(context, "meanwhile", left)
         output.say("merge.repeat")
         output.code = PARTLY
+    elif settles:
+        settle_merged(context, source.path)
 
 
 def _plan(context: Context, copy: FileState, name: str, prefix: bytes) -> Merge:

@@ -11,11 +11,10 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
 from balsad.balsadm.cli.names import refuse_empty
+from balsad.balsadm.cli.repair.copy_table import show_copies
 from balsad.balsadm.cli.repair.reporting import say_backups, say_evidence
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.health import Report
@@ -26,7 +25,6 @@ from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.copies.model import DataCopy, Relation
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
 from balsad.balsadm.survey.table.actions import Operate, RecoverMember
@@ -78,7 +76,7 @@ class _Terminal:
         errors = [finding for finding in findings if finding.id != "no-leader" and finding.severity == "error"]
         ignored = [finding for finding in ignored_flags(report.visits) if finding.about in situation.members]
         say_evidence(self.output, [*errors, *ignored])
-        self._show_copies(report, situation.copies)
+        show_copies(self.output, report.facts, situation.copies)
 
     def _say_diagnosis(self, report: Report, situation_id: SituationId) -> None:
         """Members that all respond do not make a cluster healthy."""
@@ -94,25 +92,6 @@ class _Terminal:
             self.output.say(f"survey.{report.failure.id}", **report.failure.facts)
         ATTENDANCE.note_refusals()
 
-    def _show_copies(self, report: Report, copies: Sequence[DataCopy]) -> None:
-        if copies:
-            self.output.result["copies"] = [copy.fields for copy in copies]
-            self.output.table(("copy", "kind", "revision", "written"), list(map(self._row, copies)), header=True)
-        for name, count in report.facts.discarded_writes.items():
-            self.output.note("copy.discarded", name=name, count=count)
-        for unread in report.facts.unread:
-            if unread.source == "copies":
-                self.output.note("copy.skipped", name=unread.about, reason=unread.reason)
-
-    def _row(self, copy: DataCopy) -> tuple[str, ...]:
-        kind = self.context.text(f"copy.{copy.kind}", path=redact(copy.path))
-        if copy.is_damaged or copy.is_running:
-            kind = self.context.text("copy.damaged" if copy.is_damaged else "copy.running", kind=kind)
-        if copy.relation is Relation.SUCCESSOR:
-            kind = self.context.text("copy.restarted", kind=kind)
-        written = format_local_time(copy.written_at) if copy.written_at else "-"
-        return copy.name, kind, str(copy.revision or "-"), written
-
     def announce(self, situation: Situation, action: Operate) -> None:
         if situation.id in (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE):
             self._say_way_out(replace(situation, command=""))  # no finding says it
@@ -127,6 +106,8 @@ class _Terminal:
     def ask(self, report: Report, situation: Situation, answers: Answers) -> Answers:
         names = situation.members
         if situation.question is Question.HISTORY:
+            if situation.way_back or situation.id is SituationId.UNCOMPARED:  # the first advice is neither answer
+                self._say_way_out(situation)
             return replace(answers, source=self._read("question.history", **situation.fields))
         if situation.question is Question.SOURCE:
             return replace(answers, source=self._read("question.copy" if situation.copies else "question.source"))
@@ -148,7 +129,7 @@ class _Terminal:
         return sys.stdin.readline().strip()
 
     def _say_way_out(self, situation: Situation) -> None:
-        self.output.say(f"situation.{situation.id}", **situation.fields)
+        self.output.say(self.context.text.variant("situation", situation.fields), **situation.fields)
         if situation.command:
             self.output.line(f"    {self.output.advice(situation.command)}")
 
@@ -171,13 +152,17 @@ class _Terminal:
         facts = {"situation": situation.fields}
         finding = Finding(id="needs-operator", severity="error", remedy=situation.command, facts=facts)
         self.output.report(replace(finding, otherwise=situation.otherwise))
-        self.output.record_next([command for command in (situation.command, situation.otherwise) if command])
+        if situation.way_back:
+            self.output.line(
+                "    " + self.context.text("copy.way-back", command=self.output.advice(situation.way_back))
+            )
+        self.output.record_next(list(filter(None, (situation.command, situation.otherwise, situation.way_back))))
 
     def conclude(self, report: Report, *, has_changed: bool) -> None:
         self._say_diagnosis(report, SituationId.UNEXPLAINED if report.facts.has_errors else SituationId.HEALTHY)
         self.output.report(*report.findings)
         say_redundancy(self.context, report)
-        self._show_copies(report, ())
+        show_copies(self.output, report.facts, ())
         for server in report.facts.installed if report.facts.missing_members is None else ():  # or a finding says it
             if all(server.name != member.name for member in report.facts.members):
                 command = self.output.advice(RecoverMember(server.name, server.peer_urls[0]).line)

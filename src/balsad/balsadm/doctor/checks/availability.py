@@ -7,10 +7,11 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.survey.copies.model import CopyKind, Relation, ranked
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.facts import Facts, MemberFacts, address
 from balsad.balsadm.survey.table.blockers import url_test_command
+from balsad.balsadm.survey.table.copy_order import ranked
 
 _REJECTING: Final = (Health.TLS_REJECTED, Health.ACCESS_DENIED)
 _REPORTED_ELSEWHERE: Final = (Health.HEALTHY, Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)
@@ -108,9 +109,23 @@ def data_elsewhere(facts: Facts) -> Iterator[Finding]:
     missed = ranked(copy for copy in facts.copies if copy.is_missed and copy.kind is not CopyKind.MEMBER)
     if current is not None and missed and facts.has_quorum and not facts.rivals:
         host = next(member.host for member in facts.members if member.name == current.name)
-        fields = {"host": host.host, "path": host.data_dir, "other": missed[0].name.removesuffix("/member")}
+        other = missed[0].name.removesuffix("/member")
+        fields: dict[str, object] = {"host": host.host, "path": host.data_dir, "other": other}
         revisions = {"revision": current.revision, "other_revision": missed[0].revision}
+        fields |= _missed_keys(missed[0])
         yield Finding(id="data-elsewhere", about=current.name, remedy="", facts={**fields, **revisions})
+
+
+def _missed_keys(copy: DataCopy) -> dict[str, object]:
+    from balsad.balsadm.history.key_groups import describe_keys
+
+    if copy.unknown is not None:
+        return {"state": "unknown"}
+    if copy.comparison is None or not copy.comparison.theirs.own:
+        return {}
+    theirs = copy.comparison.theirs
+    state = "absent" if theirs.is_continued else "keys"
+    return {"state": state, "count": len(theirs.own), "prefixes": describe_keys(theirs.own)}
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:

@@ -47,7 +47,9 @@ def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
 def data_lost(facts: Facts) -> Iterable[Finding]:
     """Only with a quorum: a member that is cut off is behind the backups without having lost anything."""
     backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
-    is_chosen = any(copy.is_declined for copy in backups) and not any(copy.is_missed for copy in backups)
+    is_chosen = any(copy.is_settled or copy.comparison for copy in backups) and not any(
+        copy.is_missed for copy in backups
+    )
     return from_backup_target("data-lost")(facts) if facts.has_quorum and not is_chosen else ()
 
 

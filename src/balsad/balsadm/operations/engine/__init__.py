@@ -4,6 +4,7 @@ runner.py             plan, confirm, lock, plan again, run the steps, verify; re
 steps.py, intent.py   what an operation declares
 goal.py               the user's request, as a condition on a fresh survey
 data_gate.py          the only code that moves data aside; the plan's statement about lost writes
+displaced_keys.py     the keys in that statement
 lock.py               the cluster's lock, made of lease_lock.py, host_lock.py and the claim in the backup target
 gate.py               whether the quorum survives a step
 rolling.py            restarts members one at a time, and undoes a failed change

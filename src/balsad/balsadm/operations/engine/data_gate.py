@@ -21,20 +21,25 @@ from typing import Final
 from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
+from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys, say_lost_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.cluster_client import ClusterClient
+from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.data.histories import Match
 from balsad.balsadm.survey.data.kept_data import Kept
 from balsad.balsadm.survey.data.kept_evidence import examine_cluster
+from balsad.balsadm.survey.data.lost_keys import ComparedKept
 from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites, V2Loss
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions
 
@@ -57,6 +62,7 @@ class Displacement:
     hosts: tuple[MemberHost, ...]
     kept: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Kept]
     """Receives those of `hosts` that still have their old data, and its positions."""
+    kept_keys: Callable[[], KeySet]
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
@@ -65,7 +71,11 @@ class Displacement:
     @classmethod
     def of_member(cls, cluster: ClusterClient, host: MemberHost, member_id: int) -> Displacement:
         """One member of a cluster that keeps running."""
-        return cls(hosts=(host,), kept=lambda _, positions: examine_cluster(cluster, host, member_id, positions[0]))
+        return cls(
+            hosts=(host,),
+            kept=lambda _, positions: examine_cluster(cluster, host, member_id, positions[0]),
+            kept_keys=lambda: read_cluster_keys(cluster, member_id),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,7 +112,7 @@ class DataGate:
 
     def announce(self, displacement: Displacement) -> bool:
         """Print what would be lost now. Returns whether a resumed operation needs another confirmation."""
-        assessment = self._assess(displacement)
+        assessment = self._assess(displacement, compares_keys=True)
         added = set(assessment.lost.peer_urls) - set(self._announced.peer_urls)
         added -= {url for host in displacement.hosts for url in host.peer_urls}
         if displacement.stops_cluster and self._announced.peer_urls and added:
@@ -112,6 +122,8 @@ class DataGate:
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving
         self._report(assessment)
+        for loss in assessment.lost.keys:
+            say_lost_keys(self._output, loss)
         if unread := [position.name for position in assessment.positions if position.is_reported]:
             self._output.say("operation.files-unread", members=", ".join(unread))
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
@@ -154,6 +166,15 @@ class DataGate:
                 raise
             attempt()  # a reboot or an eviction has started a member during the transfer
 
+    def advise_merge(self, hosts: Sequence[MemberHost]) -> None:
+        """After the operation, say how to get back the keys that only a discarded history has."""
+        host_of = {host.name: host for host in hosts if not host.pod}
+        for loss in self._announced.keys:
+            if loss.can_be_merged and (host := host_of.get(loss.members[0])) is not None:
+                copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
+                command = self._output.advice(command_line("balsadm", "restore", copy, "--merge"))
+                self._output.say("key-loss.merge", member=host.name, count=loss.own.count, command=command)
+
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
         """The positions of the members that still have their old data, if it may be moved aside."""
         assessment = self._assess(displacement, are_stopped=True)
@@ -168,7 +189,9 @@ class DataGate:
         return assessment.positions
 
     @reusing_shells()
-    def _assess(self, displacement: Displacement, *, are_stopped: bool = False) -> _Assessment:
+    def _assess(
+        self, displacement: Displacement, *, are_stopped: bool = False, compares_keys: bool = False
+    ) -> _Assessment:
         are_placed = on_all(displacement.hosts, self._is_placed)
         hosts = [host for host, is_placed in zip(displacement.hosts, are_placed, strict=True) if not is_placed]
         names = [host.name for host in hosts]
@@ -177,6 +200,14 @@ class DataGate:
             return _Assessment(replace(self._announced, serving=()), (), is_serving=False)
         positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         kept = displacement.kept(hosts, positions)
+        serving = [] if are_stopped else self._serving(hosts, positions)
+        keys = self._announced.keys
+        if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
+            keys = compare_displaced(
+                self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
+            )
+            keys += tuple(loss for loss in self._announced.keys if loss.members[0] not in names)
+        kept = ComparedKept(kept, keys)
         unread = [position for position in positions if not kept.can_compare(position)]
         unexamined: Sequence[str] = ()
         if any(are_placed):
@@ -190,7 +221,6 @@ class DataGate:
         ]
         keys_only = [name for name in self._announced.keys_only if name not in names]
         keys_only += [log.name for log in positions if kept.covers_only_keys(log)]
-        serving = [] if are_stopped else self._serving(hosts, positions)
         listed = [member for position in positions if position.has_writes for member in position.members]
         known_urls = self._announced.peer_urls
         earlier_v2 = [loss for loss in self._announced.v2 if loss.member not in names]
@@ -202,6 +232,7 @@ class DataGate:
             keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),
+            keys=keys,
             v2=(*earlier_v2, *displacement.lost_v2(hosts, positions)),
         )
         return _Assessment(lost, positions, bool(serving))

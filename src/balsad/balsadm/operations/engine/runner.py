@@ -359,6 +359,7 @@ class Runner:
         operation.journal.write(END, StepState.DONE)
         for sentence in outcome.sentences:
             output.say(sentence.text_id, **sentence.facts)
+        operation.runtime.data_gate.advise_merge(operation.intent().hosts)
 
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:
         """Not a next command, because only the operator knows whether the host will return."""

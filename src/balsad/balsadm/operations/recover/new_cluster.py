@@ -27,7 +27,9 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.key_sets import read_file_keys
 from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
 from balsad.balsadm.hosts import staging
@@ -39,6 +41,7 @@ from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.data_gate import Displacement
+from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.membership import program
@@ -63,15 +66,16 @@ from balsad.balsadm.operations.recover.v2_data import (
 )
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
-from balsad.balsadm.survey.data.histories import Match, has_same_history
+from balsad.balsadm.survey.data.histories import Sampled, has_same_history
 from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
 from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
 from balsad.balsadm.survey.data.lost_writes import V2Loss
 from balsad.balsadm.survey.data.positions import DataPosition, read_copy, read_positions
-from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir, compare_with_host
+from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_file, look_up_on_host
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.db_file import open_view
+from balsad.server.storage import DataDir
 
 SALVAGED: Final = "salvaged.db"
 _NEWEST: Final = "newest_member"
@@ -226,7 +230,12 @@ class NewCluster(Operation[ClusterPlan]):
             return None
         absent = tuple(member.name for member in self.plan.gone)
         return Displacement(
-            hosts=self.plan.hosts, kept=self._kept, absent=absent, stops_cluster=True, lost_v2=self._lost_v2
+            hosts=self.plan.hosts,
+            kept=self._kept,
+            kept_keys=self._kept_keys,
+            absent=absent,
+            stops_cluster=True,
+            lost_v2=self._lost_v2,
         )
 
     def _lost_v2(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
@@ -252,10 +261,18 @@ class NewCluster(Operation[ClusterPlan]):
         source = choose(positions, plan.source if plan.is_fixed else "", plan.cluster_id)
         host = hosts[positions.index(source)]
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
-        return with_samples(kept, hosts, positions, lambda sample: compare_with_host(sample, host))
+        return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, host))
 
-    def _compare_with_copy(self, sample: Sample) -> Match:
-        return compare_with_data_dir(sample, self.journal.path(COPY))
+    def _compare_with_copy(self, sample: Sample) -> Sampled:
+        return look_up_in_file(sample, DataDir(self.journal.path(COPY)).db)
+
+    def _kept_keys(self) -> KeySet:
+        plan = self.plan
+        if plan.source and "place-all" not in self.journal.begun:
+            host = next(host for host in plan.hosts if host.name == plan.source)
+            if not self._has_data_of(host):
+                return read_source_keys(self.cluster, host)
+        return replace(read_file_keys(self.journal.path(NEW_DB)), revision=plan.mark.revision)  # before its raise
 
     @property
     def _copy(self) -> DataPosition:

@@ -13,6 +13,7 @@ import tarfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
@@ -21,6 +22,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem, reason
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.history.verifier import trim
 from balsad.balsadm.hosts import staging
+from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
@@ -157,6 +159,9 @@ def write_archives(
                 files = UnpublishedDir(place.snap, db, place.wal)
                 write_log(disk, cluster, files, v2_tree)
                 verify_member(disk, files, len(members))
+                Path(place.member, RECORD_NAME).write_bytes(
+                    SettledRecord(revision=revision, rebuilt_at=revision).encode()
+                )
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error
     except (OpsError, StorageError) as error:

@@ -1,10 +1,11 @@
-"""Every copy of a cluster's data, compared by content with the data that the cluster would continue with.
+"""Every copy of a cluster's data, compared by its keys with the data that the cluster would continue with.
 
-model.py       a copy as a plain value, and their order
-relations.py   decides how a copy relates to that data; pure
-leads.py       the servers that settings, files and records name, and the member list does not
-reading.py     reads the files of servers, old data directories and snapshots
-comparison.py  the entry point: decides what is read, and gathers the evidence for relations.py
-backups.py     the timelines of the backup target
-choices.py     the record of copies that the operator has declined
+comparison.py  the entry point: search -> screen -> compare all keys -> relation
+model.py       a copy as a plain value
+search.py      finds the copies; leads.py names the servers that the member list lacks
+reading.py     reads servers, old data directories and snapshots; backups.py, the timelines of the backup target
+current.py     reads the data with which the copies are compared
+screen.py      decides which copies are compared; pure
+relations.py   decides what a comparison means; pure
+settling.py    records on the hosts that the operator has declined or merged a copy; choices.py, on this machine
 """

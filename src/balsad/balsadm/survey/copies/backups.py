@@ -1,10 +1,9 @@
-"""Compares the newest timelines of the backup target with a serving cluster."""
+"""The newest timelines of the backup target, as copies of the data."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
@@ -23,13 +22,14 @@ from balsad.balsadm.backup.timelines.store import newest_anchor
 from balsad.balsadm.backup.timelines.timeline import DIVERGED, addresses_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.file import reading
+from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.key_sets import read_file_keys
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.copies.relations import before_restart
-from balsad.balsadm.survey.data.sampled_writes import Sample, sample_of
+from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.data.histories import Match, Sampled
+from balsad.balsadm.survey.data.positions import DataPosition
 from balsad.balsadm.survey.facts import Facts
 from balsad.client.client import Client
-from balsad.server.offline.db_file import open_view
 
 _TIMELINES_MAX: Final = 4
 
@@ -79,8 +79,9 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
                 kind=CopyKind.BACKUP,
                 name=f"timeline:{label}" if later or is_behind else "latest",
                 revision=point.revision,
+                mark=f"{stored.timeline.id}-{point.revision}",
                 written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
-                relation=_recorded_relation(point.revision, later[0], facts.now) if later else Relation.CONTAINED,
+                relation=_recorded_relation(point.revision, later[0]) if later else Relation.CONTAINED,
                 path=archive.target.url,
                 timeline=label,
             )
@@ -88,28 +89,28 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
             yield BackupCopy(copy, anchor, archive, point)
 
 
-def _recorded_relation(revision: int, successor: StoredTimeline, now: float) -> Relation:
+def _recorded_relation(revision: int, successor: StoredTimeline) -> Relation:
+    """UNKNOWN if the target records a break after this revision."""
     timeline = successor.timeline
-    if revision > 1 and timeline.is_emptied:
-        return before_restart(now - timeline.started_ms / 1000)
     is_cut = timeline.has_diverged and 0 < (timeline.fork_revision or timeline.start_revision) < revision
-    return Relation.DIVERGED if is_cut else Relation.CONTAINED
+    return Relation.UNKNOWN if is_cut or timeline.is_emptied else Relation.CONTAINED
 
 
-async def relate_timeline(client: Client, backup: BackupCopy, revision: int) -> Relation | None:
-    """None if the target records no loss, and the cluster, which is at `revision`, has no events to compare."""
-    recorded = None if backup.copy.relation is Relation.CONTAINED else backup.copy.relation
-    if backup.copy.revision > revision:
-        return recorded or Relation.AHEAD
-    difference = await compare_events(client, backup.anchor, revision)
-    if difference is None:
-        return Relation.CONTAINED
-    return recorded or (Relation.DIVERGED if difference.reason in DIVERGED else None)
+async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
+    """Compare a timeline's anchor with the cluster. `client` is None if that does not serve."""
+    copy, anchor = backup.copy, backup.anchor
+    position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
+    has_break = copy.relation is Relation.UNKNOWN
+    if client is not None:
+        difference = await compare_events(client, anchor, current.revision)
+        if difference is None:
+            return Screening(position=position, is_confirmed=True)
+        has_break |= difference.reason in DIVERGED or anchor.index > current.index or anchor.term > current.term
+    return Screening(position=position, sampled=Sampled(Match.DIFFERENT if has_break else Match.UNKNOWN))
 
 
-@contextmanager
-def downloaded(settings: BackupSettings, backup: BackupCopy) -> Iterator[Sample]:
-    """Raises Problem, OSError."""
+def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
+    """Download it. Raises Problem, OSError."""
     identities, point = settings.identities(), backup.point
     store = ChangeStore(backup.archive.target, point.stored.timeline.directory, identities)
     with scratch_dir(os.environ, "restores") as directory:
@@ -118,5 +119,4 @@ def downloaded(settings: BackupSettings, backup: BackupCopy) -> Iterator[Sample]
             build(backup.archive, store, point.chain, identities, path)
         except OtherHistoryError as error:
             raise Problem("system", path=backup.copy.name, reason="its changes do not continue its backup") from error
-        with reading(backup.copy.name), open_view(path) as view:
-            yield sample_of(view)
+        return read_file_keys(path)

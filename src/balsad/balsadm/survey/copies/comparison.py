@@ -1,419 +1,301 @@
-"""`with_copies`: finds the copies of a cluster's data, and compares each with the current data.
+"""`with_copies`: finds the copies of a cluster's data, screens each, and compares all keys of those that show a break.
 
-    the cluster                                       what is read
+    the cluster                                       what is screened
     has a quorum, and a failed member                 that member's files; all copies only if it has other writes
     serves with all members, or has no quorum         also leads, old directories, snapshots and backups
-    needs a new cluster, and there is a choice        also a salvage of each damaged member that could win
-    has new data, and has compacted a backup's end    also that backup's db file
 
-Whatever cannot be read is recorded as `Unread`, and skipped.
+A copy is transferred if it shows a sign of a break, is not settled, and is the furthest of its history. If a new
+cluster is needed, so is each damaged member that could win. A file that cannot be screened is named, and skipped.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import cached_property
-from typing import Final
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.members import call_endpoint
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, list_copies
-from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, on_all
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.cluster_survey import Sources, has_backups
-from balsad.balsadm.survey.conditions import Answers, Condition
-from balsad.balsadm.survey.copies import reading
-from balsad.balsadm.survey.copies.backups import BackupCopy, downloaded, relate_timeline, stored_timelines
-from balsad.balsadm.survey.copies.choices import declined_until, is_exported
-from balsad.balsadm.survey.copies.leads import follow_leads, initial_members, peer_addresses
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation, ranked
+from balsad.balsadm.history.comparison import KeySet, Unknown, compare
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
+from balsad.balsadm.survey.cluster_survey import Sources
+from balsad.balsadm.survey.conditions import Condition
+from balsad.balsadm.survey.copies import reading, screen
+from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline, stored_timelines
+from balsad.balsadm.survey.copies.current import Current, read_server_keys
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.copies.relations import (
-    CopyEvidence,
-    CurrentData,
-    count_discarded,
-    is_declined,
-    lacks_entries,
-    lacks_replaced_data,
-    may_be_rolled_back,
-    predates_new_data,
-    relate,
-    unapplied_writes,
-    writes_after_fork,
-)
-from balsad.balsadm.survey.data.histories import Match, compare_logs, has_same_history
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions
-from balsad.balsadm.survey.data.sampled_writes import Sample, contradicts_host, look_up_in_member, look_up_on_host
-from balsad.balsadm.survey.data.surviving_keys import KeyListing
-from balsad.balsadm.survey.evidence import DataState
-from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread, address
+from balsad.balsadm.survey.copies.relations import relate
+from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, has_same_history
+from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.data.sampled_writes import look_up_on_host
+from balsad.balsadm.survey.evidence import Rival
+from balsad.balsadm.survey.facts import Facts
 from balsad.balsadm.survey.host_evidence import Visit
-from balsad.balsadm.survey.rivals import with_rivals
-from balsad.balsadm.survey.table.case import INTACT, Case, names_of
+from balsad.balsadm.survey.table.case import names_of
+from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_outdated, ranked
 from balsad.balsadm.survey.table.sources import needs_new_cluster
-from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
-
-_DIRECTORIES_MAX: Final = 6
-_UNPACKED_MAX: Final = 3
-_PACKED_BYTES_MAX: Final = 1 << 30
 
 
-def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    search = _CopySearch(sources, facts, visits)
-    on_all([member for member in facts.members if member.host.position is not None], search.read_member)
+def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, uses_ssh: bool) -> Facts:
+    """Raises Problem if the cluster stops serving meanwhile."""
+    search = CopySearch(sources, facts, visits)
+    search.read_failed_members()
     has_failed_member = facts.has_quorum and len(search.case.having(Condition.SERVING)) < len(facts.members)
-    copies = _Comparison(search).run(reads_backups=False) if has_failed_member else []
-    if not has_failed_member or facts.rivals or any(copy.is_missed for copy in copies):
-        with ExitStack() as scratch:
-            search.read_other_copies(scratch)
-            copies = _Comparison(search).run(reads_backups=facts.has_quorum and search.has_backups)
+    with ExitStack() as scratch:
+        is_searched = not has_failed_member or bool(facts.rivals) or _has_stray_member(search)
+        if is_searched:
+            search.read_other_copies()
+        with visiting(DISK_WORK_S, uses_ssh=uses_ssh):  # a transfer takes longer than a survey may
+            copies = _relate_all(search, scratch) if is_searched else [read.copy for read in search.found]
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
-    by_hand = frozenset(name for name, listing in search.listings.items() if not reading.is_placed_by_repair(listing))
-    return replace(search.facts, copies=tuple(copies), are_copies_read=True, placed_by_hand=by_hand, unread=unread)
+    return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
 
 
-class _CopySearch:
-    def __init__(self, sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
-        self.sources, self.session, self.facts = sources, sources.session, facts
-        self.case = Case(facts, Answers())
-        self.installations = {name: visit.installation for name, visit in visits.items()}
-        self.hosts = {
-            name: installation.host
-            for name, installation in self.installations.items()
-            if _has_readable_files(installation)
-        }
-        self.found: list[ReadCopy] = []
-        self.listings: dict[str, HostListing] = {}
-        self.unread: list[Unread] = []
-        self.has_leads = False
-        self.cluster_ids = {member.cluster_id for member in facts.members}
-        self.cluster_ids |= {f"{log.cluster_id:x}" for member in facts.members if (log := member.host.position)}
-        self.has_backups = has_backups(sources)
-        servers = filter(None, (installation.server for installation in self.installations.values()))
-        self.peers = {address(url) for member in facts.members for url in member.peer_urls}
-        self.peers |= {address(url) for server in servers for url in server.peer_urls}
+def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+    """Compare the members whose hashes differ. One that has keys of its own is a rival, and is not simply replaced."""
+    search = CopySearch(sources, facts, visits)
+    known = {rival.name for rival in facts.rivals}
+    divergent = [member for member in facts.members if member.name in facts.divergent and member.name not in known]
+    if not divergent or (current := Current.find(search)) is None:
+        return facts
+    for member in divergent:
+        rival = Rival(
+            name=member.name,
+            endpoint=member.endpoint,
+            cluster_id=member.cluster_id,
+            revision=member.revision,
+            is_member=True,
+        )
+        copy = _Comparer(search, current).compare_rival(rival)
+        if copy.comparison is not None and copy.comparison.theirs.own:
+            others = (other for other in facts.copies if other.name != copy.name)
+            facts = replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
+    return facts
 
-    @contextmanager
-    def skipping(self, name: str) -> Iterator[None]:
-        try:
-            yield
-        except HostSkipped:
-            pass
-        except (Problem, OSError, RequestError) as error:
-            problem = self.session.problem_of(error)
-            self.skip(name, self.sources.output.text.reason(problem.id, problem.facts))
 
-    def skip(self, name: str, reason: str) -> None:
-        self.unread.append(Unread(source="copies", about=name, reason=reason.rstrip("."), is_fault=False))
+def _has_stray_member(search: CopySearch) -> bool:
+    """Whether the files of a failed member show a break."""
+    current = Current.find(search) if search.found else None
+    _record_discarded(search, current)
+    return current is not None and any(_Comparer(search, current).screen(read) for read in search.found)
 
-    def read_member(self, member: MemberFacts) -> None:
-        host = self.installations[member.name].host
-        with self.skipping(member.name):
-            position = member.host.position or read_positions([host])[0]
-            if position.fingerprint:
-                read = reading.of_server(CopyKind.MEMBER, host, position)
-                copy = replace(read.copy, name=member.name, is_running=member.host.is_running)
-                copy = replace(copy, is_damaged=member.host.data is DataState.DAMAGED)
-                copy = replace(copy, revision=max(copy.revision, member.revision))
-                name = member.host.installed_name or host.name  # a clone has published it for its original
-                if member.health is Health.UNSTARTED and name not in names_of(self.facts.members):
-                    copy = replace(copy, name=name, peer_url=member.peer_urls[0])
-                self.found.append(replace(read, copy=copy))
 
-    def read_other_copies(self, scratch: ExitStack) -> None:
-        if self.session.connection.statefulset is not None:
-            return
-        names = {rival.name for rival in self.facts.rivals if not rival.is_member}
-        names.update(() if self.facts.has_quorum else names_of(self.case.having(*INTACT)))
-        unread = [member for member in self.facts.members if member.name in names and member.host.position is None]
-        on_all([member for member in unread if member.name in self.hosts], self.read_member)
-        for member in self.case.having(Condition.SERVING):
-            problem = self.installations[member.name].problem if member.name in self.installations else None
-            if problem is not None and problem.id == "data-dir-differs":  # its next start would use other data
-                self.skip(member.name, member.host.reason)
-        hosts = [*self.hosts.values(), *self._read_leads()]
-        on_all(hosts, self._list)
-        in_use = {(host.ssh, f"{host.data_dir}/member") for host in hosts}
-        has_data = self.facts.has_quorum or any(read.position.has_writes for read in self.found)
-        files: dict[str, dict[str, tuple[CopyKind, MemberHost, StoredFile]]] = {host.ssh: {} for host in hosts}
-        for host in hosts:
-            listing = self.listings.get(host.name, HostListing())
-            old = [file for file in listing.directories if (host.ssh, file.path) not in in_use]
-            old = [file for file in old if not (has_data and reading.is_from_repair(file))]
-            files[host.ssh] |= {file.path: (CopyKind.DIRECTORY, host, file) for file in old[:_DIRECTORIES_MAX]}
-            files[host.ssh] |= {file.path: (CopyKind.SNAPSHOT, host, file) for file in reading.worth_reading(listing)}
-        on_all(list(files.values()), self._read_files)
-        packed = [(host, file) for own in files.values() for kind, host, file in own.values() if _is_packed(kind, file)]
-        self._read_packed(sorted(packed, key=lambda pair: -pair[1].written_at), scratch)
+def _relate_all(search: CopySearch, scratch: ExitStack) -> list[DataCopy]:
+    backups = []
+    if search.has_backups:
+        with suppress(Problem):  # the checks of the backups report it
+            backups = list(stored_timelines(search.sources.backups, search.facts))
+    if not (search.hosts or search.found or backups or search.facts.rivals):
+        return []
+    current = Current.find(search)
+    if search.packed:
+        open_packed(search, None if current is None else current.data, scratch)
+        current = Current.find(search)
+    _record_discarded(search, current)
+    if current is None:
+        return [_salvage_if_it_could_win(search, read, None)[0] for read in search.found]
 
-    def oldest(self, names: Sequence[str]) -> HostListing:
-        """Of the member whose data was created first; empty if none of their hosts was searched."""
-        listings = (listing for name, listing in sorted(self.listings.items()) if name in names)
-        return min(listings, key=lambda listing: listing.began_at, default=HostListing())
+    comparer = _Comparer(search, current)
+    copies = [comparer.compare_rival(rival) for rival in search.facts.rivals if rival.name != current.copy.name]
+    done = {current.copy.name, *(copy.name for copy in copies)}
+    copies += comparer.relate_files([read for read in search.found if read.copy.name not in done])
+    copies += map(comparer.relate_backup, backups)
+    copies += _unseen_after_restore(search, current, copies)
+    for copy in copies:
+        if copy.relation is Relation.FOREIGN:
+            search.skip(copy.name, search.sources.output.text("copy.foreign"))
+    return [current.copy, *(copy for copy in copies if copy.relation is not Relation.FOREIGN)]
 
-    def _read_packed(self, files: Sequence[tuple[MemberHost, StoredFile]], scratch: ExitStack) -> None:
-        """Each needs a transfer, so only the newest are opened whose time suggests writes that the members lack."""
-        intact = (read.copy for read in self.found if read.copy.kind is CopyKind.MEMBER and not read.copy.is_damaged)
-        last_write = max((copy.written_at for copy in intact), default=0.0)
-        began_at = self.oldest(names_of(self.case.having(Condition.SERVING) or self.case.having(*INTACT))).began_at
-        opened = 0
-        for host, file in files:
-            is_newer = needs_new_cluster(self.case) and file.written_at >= last_write
-            could_win = is_newer or predates_new_data(file.written_at, began_at, self.facts.now)
-            with self.skipping(name := reading.name_of_path(host, file.path)):
-                if could_win and opened < _UNPACKED_MAX and file.size_bytes <= _PACKED_BYTES_MAX:
-                    opened += 1
-                    self._add(CopyKind.SNAPSHOT, name, reading.of_packed(host, file, self.peers, scratch))
-                else:
-                    self.skip(name, self.sources.output.text("copy.packed"))
 
-    def _list(self, host: MemberHost) -> None:
-        with self.skipping(host.place):
-            if self.listings.setdefault(host.name, list_copies(host)).has_backup_job and not self.has_backups:
-                text = self.sources.output.text
-                self.skip(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
+def _record_discarded(search: CopySearch, current: Current | None) -> None:
+    """The log of a serving member is transferred for that only if it is alone, or servers have left its cluster."""
+    logs = [read.position for read in search.found]
+    if (search.has_leads or len(search.facts.members) == 1) and current is not None and current.log is not None:
+        logs.append(current.log)
+    counts = {log.name: count for log in logs if (count := screen.count_discarded(log, logs))}
+    search.facts = replace(search.facts, discarded_writes=counts)
 
-    def _read_files(self, files: Mapping[str, tuple[CopyKind, MemberHost, StoredFile]]) -> None:
-        for kind, host, file in files.values():
-            with self.skipping(name := reading.name_of_path(host, file.path)):
-                if not _is_packed(kind, file):
-                    self._add(kind, name, reading.of_file(kind, host, file, self.peers))
 
-    def _add(self, kind: CopyKind, name: str, read: ReadCopy | None) -> None:
-        if read is None and kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
-            self.skip(name, self.sources.output.text("copy.foreign"))
-        elif read is not None and read.position.has_writes:
-            self.found.append(read)
+def _unseen_after_restore(search: CopySearch, current: Current, copies: Sequence[DataCopy]) -> list[DataCopy]:
+    """Say if the data that a restore by hand has replaced was not found. Returns the places that may hide it."""
+    data, text = current.data, search.sources.output.text
+    if not search.facts.has_quorum or not data.is_restored_by_hand or has_old_data(data) or data.choices.marks:
+        return []
+    directories = [copy for copy in copies if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP)]
+    if any(copy.is_missed or screen.predates(copy, data) for copy in directories):
+        return []
+    search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
+    unknown = Unknown(text("copy.skipped-hung"))
+    return [
+        DataCopy(kind=CopyKind.DIRECTORY, name=name, mark=name, relation=Relation.UNKNOWN, unknown=unknown)
+        for name in search.hung_places
+    ]
 
-    def _read_leads(self) -> list[MemberHost]:
-        """Returns the hosts of the servers that turn out to belong to this cluster."""
-        leads = [lead for installation in self.installations.values() for lead in initial_members(installation)]
-        leads += [lead for read in self.found for lead in read.position.members]
-        leads += [lead for record in self.session.recorded[-3:] for lead in record.members]
-        if (here := self.facts.removed_here) is not None:
-            leads.append(here)
-        unlisted = follow_leads(self.session, self.facts, leads)
-        self.has_leads = bool(unlisted)
-        servers = list(filter(None, on_all(unlisted, self._read_lead)))
-        installed = tuple(KnownMember(name=item.name, peer_urls=item.host.peer_urls) for item in servers)
-        self.facts = replace(self.facts, installed=installed)
-        self.peers |= peer_addresses(installed)
-        running = [url for item in servers if item.running is not None for url in item.running.endpoints[:1]]
-        if running and self.facts.responding:
-            self.facts = with_rivals(self.facts, self.session, asks_former=True, related=running)
-        return [item.host for item in servers]
 
-    def _read_lead(self, lead: Installation) -> Installation | None:
-        """Its address may serve another cluster by now. A restore by hand can list a member at a wrong address."""
-        host = lead.host
-        with self.skipping(f"{host.name} ({host.place})"):
-            if isinstance(lead.problem, HostUnreachable):
-                raise lead.problem
-            if not _has_readable_files(lead):
-                return None
-            if any(set(member.client_urls) & set(host.client_urls) for member in self.facts.members):
-                return lead
-            if any((own.ssh, own.data_dir) == (host.ssh, host.data_dir) for own in self.hosts.values()):
-                return None
-            (position,) = read_positions([host])
-            # Two members that were forced apart list none of each other's peers, but keep the cluster ID.
-            has_our_id = bool(position.cluster_id) and f"{position.cluster_id:x}" in self.cluster_ids
-            if not has_our_id and self.peers.isdisjoint(peer_addresses([*position.members, *initial_members(lead)])):
-                if position.has_writes:
-                    self.skip(f"{host.name} ({host.place})", self.sources.output.text("copy.foreign"))
-                return None
-            read = reading.of_server(CopyKind.UNLISTED, host, position)
-            copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)
-            if is_replaced := host.name in names_of(self.facts.members):
-                copy = replace(read.copy, kind=CopyKind.DIRECTORY, name=reading.name_of_path(host, copy.path))
-            if position.has_writes:
-                self.found.append(replace(read, copy=copy))
-            return None if is_replaced else lead
+def _salvage_if_it_could_win(
+    search: CopySearch, read: ReadCopy, newest: DataPosition | None
+) -> tuple[DataCopy, KeySet | None]:
+    """A damaged member counts with what a salvage saves. Any other copy is returned as it is, without keys."""
+    copy, position = read.copy, read.position
+    has_choice = needs_new_cluster(search.case) and (len(search.found) > 1 or search.has_backups)
+    if not (has_choice and copy.kind is CopyKind.MEMBER and copy.is_damaged):
+        return copy, None
+    if newest is not None and newest.has_log and position.has_log and not position.is_log_truncated:
+        if position.end <= newest.end and has_same_history(position, newest):
+            return copy, None
+    search.sources.output.status("copy.salvages", name=copy.name)
+    with search.skipping(copy.name):
+        return reading.salvaged(read)
+    return copy, None
+
+
+class _Comparer:
+    def __init__(self, search: CopySearch, current: Current) -> None:
+        self.search, self.current = search, current
+        self._furthest: list[ReadCopy] = []
+        """The compared copies that stand for the earlier ones of their histories."""
+
+    # ---- the screen
+
+    def screen(self, read: ReadCopy) -> Screening | None:
+        """None if the copy shows no sign of a break."""
+        screening = self._read_screening(read)
+        sign = screen.find_sign(read.copy, screening, self.current.data)
+        return screening if sign is not None or self._is_forgotten(screening) else None
+
+    def _read_screening(self, read: ReadCopy) -> Screening:
+        position, sampled = read.position, Sampled()
+        with self.search.skipping(read.copy.name):
+            sampled = self.current.look_up(read.sample)
+        screening = Screening(position=position, sampled=sampled)
+        if read.has_unread_log:
+            return screening
+        if sampled.has_last_write and all(index <= position.db_index for index in position.writes):
+            return replace(screening, is_confirmed=True)
+        # Only now is the current log worth its transfer.
+        if not position.has_log or (log := self.current.log) is None or not log.has_log:
+            return screening
+        shares_log = not position.is_log_truncated and compare_logs(log, position) is Match.SAME
+        if shares_log and read.copy.kind is CopyKind.MEMBER and sampled.match is Match.DIFFERENT:
+            screening = replace(screening, sampled=Sampled(Match.SAME))  # corrupt, which the members' hashes show
+        indexes = screen.unapplied_writes(position, [log, *(other.position for other in self.search.found)])
+        if not sampled.has_last_write:
+            indexes += screen.writes_after_fork(log, position)
+        return replace(
+            screening,
+            has_other_entries=screen.lacks_entries(log, position, indexes),
+            is_confirmed=(shares_log or sampled.has_last_write) and screen.has_entries(log, position, indexes),
+        )
+
+    def _is_forgotten(self, screening: Screening) -> bool:
+        """Whether its member has served, and is listed as never started. The others have then started empty."""
+        position = screening.position
+        if position.db_revision <= 1 or screening.sampled.match is Match.SAME:
+            return False
+        unstarted = (member for member in self.search.facts.members if member.health is Health.UNSTARTED)
+        return any(member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted)
+
+    def _is_settled(self, copy: DataCopy) -> bool:
+        """A new cluster should get an old copy that is ahead of what is left, so only a comparison settles that."""
+        data = self.current.data
+        is_other_history = copy.comparison is not None and copy.comparison.is_forked
+        return is_declined(copy, data) or (is_outdated(copy, data) and (is_other_history or not data.needs_new_cluster))
+
+    # ---- the comparison
+
+    def relate_files(self, found: Sequence[ReadCopy]) -> list[DataCopy]:
+        copies, suspects = [], {}
+        for read in sorted(found, key=lambda read: read.copy.name):
+            screening = self.screen(read)
+            if screening is not None and read.has_unread_log and not self._is_settled(read.copy):
+                read = self.search.with_log(read)
+                screening = self.screen(read)
+            measured, keys = _salvage_if_it_could_win(self.search, read, self.current.data.position)
+            if keys is not None and (screening is not None or measured.revision > self.current.copy.revision):
+                copies.append(self._related(measured, keys, screening or Screening(position=read.position)))
+            elif screening is None or measured.is_unusable or not read.position.has_writes:
+                copies.append(measured)
+            else:
+                suspects[read.copy.name] = (read, screening)
+        for copy in ranked(read.copy for read, _ in suspects.values()):
+            copies.append(self._relate_suspect(*suspects[copy.name]))
+        return copies
+
+    def _relate_suspect(self, read: ReadCopy, screening: Screening) -> DataCopy:
+        if self._is_settled(read.copy):
+            copy = replace(read.copy, relation=Relation.UNKNOWN, is_settled=True)
+        elif (later := self._later_state(read)) is not None:
+            copy = replace(read.copy, continued_by=later.name, comparison=later.comparison)
+            return replace(copy, relation=later.relation, is_settled=later.is_settled)
+        else:
+            self.search.sources.output.status("copy.compares", name=read.copy.name)
+            keys = self.search.or_unknown(lambda: reading.read_keys(read))
+            copy = self._related(read.copy, keys, screening)
+        if _stands_for_its_history(copy):
+            self._furthest.append(replace(read, copy=copy))
+        return copy
+
+    def _later_state(self, read: ReadCopy) -> DataCopy | None:
+        """A compared copy that has continued this one. No file stands for a server, which needs a repair of its own."""
+        for later in self._furthest:
+            if read.copy.is_server and not later.copy.is_server:
+                continue
+            with self.search.skipping(later.copy.name):
+                sampled = look_up_on_host(read.sample, later.host, later.db_path)
+                if screen.is_earlier_state(Screening(position=read.position, sampled=sampled), later.position):
+                    return later.copy
         return None
 
+    def compare_rival(self, rival: Rival) -> DataCopy:
+        search = self.search
+        kind = CopyKind.MEMBER if rival.name in names_of(search.facts.members) else CopyKind.UNLISTED
+        copy, position = DataCopy(kind=kind, name=rival.name), DataPosition(name=rival.name)
+        host = search.hosts.get(rival.name)
+        for read in search.found:
+            if read.copy.name == rival.name:
+                copy, position, host = read.copy, read.position, read.host
+        search.sources.output.status("copy.compares", name=rival.name)
+        keys = search.or_unknown(lambda: read_server_keys(search, rival.endpoint, None, has_quorum=False))
+        if isinstance(keys, Unknown) and host is not None:  # another cluster may have other users
+            keys = search.or_unknown(lambda: reading.read_keys(ReadCopy(copy, host, position)))
+        copy = replace(copy, revision=rival.revision, is_running=True)
+        return self._related(copy, keys, Screening(position=position))
 
-def _is_packed(kind: CopyKind, file: StoredFile) -> bool:
-    return kind is CopyKind.SNAPSHOT and file.is_packed
+    def relate_backup(self, backup: BackupCopy) -> DataCopy:
+        search, copy, data = self.search, backup.copy, self.current.data
+        client = search.session.client if search.facts.has_quorum else None
+        screening = search.session.call(screen_timeline(client, backup, data.position))
+        if copy.revision <= 1 or screen.find_sign(copy, screening, data) is None:
+            return replace(copy, relation=Relation.CONTAINED)
+        if self._is_settled(copy):
+            return replace(copy, relation=Relation.UNKNOWN, is_settled=True)
+        search.sources.output.status("copy.compares", name=copy.name)
+        keys = search.or_unknown(lambda: read_backup_keys(search.sources.backups, backup))
+        return self._related(copy, keys, screening)
+
+    def _related(self, copy: DataCopy, keys: KeySet | Unknown, screening: Screening) -> DataCopy:
+        if isinstance(keys, Unknown):
+            return replace(copy, unknown=keys, relation=Relation.UNKNOWN)
+        if isinstance(self.current.keys, Unknown):
+            return replace(copy, unknown=self.current.keys, relation=Relation.UNKNOWN)
+        comparison = compare(self.current.keys, keys)
+        copy = replace(copy, comparison=comparison)
+        hosts = [read.host for read in self.search.found if read.copy.name == copy.name and copy.is_server]
+        relation = relate(copy, screening, self.current.data, self.search.origin_of(hosts[0]) if hosts else None)
+        if comparison.common is None and self._is_forgotten(screening):
+            relation = Relation.PREDECESSOR
+        return replace(copy, relation=relation, is_settled=self._is_settled(copy))
 
 
-def _has_readable_files(installation: Installation) -> bool:
-    host = installation.host
-    return bool(host.data_dir) and not host.pod and not isinstance(installation.problem, HostUnreachable)
-
-
-class _Comparison:
-    def __init__(self, search: _CopySearch) -> None:
-        self.search, self.session, self.facts = search, search.session, search.facts
-        self.found = sorted(search.found, key=lambda read: read.copy.name)
-        rivals = {rival.name for rival in self.facts.rivals}
-        serving = [item for item in self.facts.voters if item.health is Health.HEALTHY and item.name not in rivals]
-        self.serving = max(serving, key=lambda member: member.name in search.hosts, default=None)
-        self.listing = KeyListing()
-        self.intact = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
-        logs = [read for read in self.found if read.copy.name in self.intact and not read.copy.is_damaged]
-        self.newest = None if self.facts.has_quorum else max(logs, key=lambda read: read.position.end, default=None)
-
-    def run(self, *, reads_backups: bool) -> list[DataCopy]:
-        """Raises Problem if the cluster stops serving meanwhile: its health would be without evidence."""
-        self._record_discarded()
-        timelines = []
-        if reads_backups:
-            with suppress(Problem):  # the checks of the backups report it
-                timelines = list(stored_timelines(self.search.sources.backups, self.facts))
-        listings = self.search.listings.values()
-        is_restored = any(own.is_restored and not reading.is_placed_by_repair(own) for own in listings)
-        if not (self.found or timelines or is_restored) or (own := self._current_copy()) is None:
-            return list(map(self._measured, self.found))
-        current = self._current_data(own)
-        others = [read for read in self.found if read is not self.newest]
-        copies = [replace(self._measured(read), relation=self._relate(read, current)) for read in others]
-        copies += [replace(backup.copy, relation=self._relate_backup(backup, current)) for backup in timelines]
-        if self.serving is not None and lacks_replaced_data(copies, current):
-            text = self.search.sources.output.text
-            self.search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
-        for copy in (copy for copy in copies if copy.relation is Relation.FOREIGN):
-            self.search.skip(copy.name, self.search.sources.output.text("copy.foreign"))
-        related = (copy for copy in copies if copy.relation is not Relation.FOREIGN)
-        return [own, *(replace(copy, is_declined=is_declined(copy, current)) for copy in related)]
-
-    def _record_discarded(self) -> None:
-        """The log of a serving member is transferred for that only if it is alone, or servers have left its cluster."""
-        logs = [read.position for read in self.found]
-        if (self.search.has_leads or len(self.facts.members) == 1) and self._current_log is not None:
-            logs.append(self._current_log)
-        counts = {log.name: count for log in logs if (count := count_discarded(log, logs))}
-        self.search.facts = replace(self.search.facts, discarded_writes=counts)
-
-    def _current_copy(self) -> DataCopy | None:
-        if (member := self.serving) is None:
-            return None if self.newest is None else replace(self.newest.copy, relation=Relation.CURRENT)
-        cluster = ClusterClient(self.session.client, self.session.loop, self.session)
-
-        def revision() -> int:
-            if not cluster.serving([member.endpoint]):  # after this read, it has applied all acknowledged writes
-                raise Problem("no-answer", endpoints=member.endpoint)
-            status = cluster.at(member.endpoint, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
-            return status.header.revision
-
-        copy = DataCopy(kind=CopyKind.MEMBER, name=member.name, cluster_id=member.cluster_id, is_running=True)
-        return replace(copy, revision=cluster.settled(revision), relation=Relation.CURRENT)
-
-    def _current_data(self, own: DataCopy) -> CurrentData:
-        oldest = self.search.oldest([own.name, *names_of(self.search.case.having(Condition.SERVING))])
-        return CurrentData(
-            revision=own.revision,
-            now=self.facts.now,
-            began_at=oldest.began_at,
-            is_restored=oldest.is_restored,
-            is_rebuilt=reading.is_placed_by_repair(oldest),
-            is_exported=is_exported(own, oldest.began_at),
-            declined_until=declined_until(own, oldest.began_at),
-        )
-
-    def _relate(self, read: ReadCopy, current: CurrentData) -> Relation:
-        """The current log is transferred only if the db file of the copy leaves the question open."""
-        position = read.position
-        unstarted = [member for member in self.facts.members if member.health is Health.UNSTARTED]
-        is_forgotten = position.db_revision > 1 and any(
-            member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted
-        )
-        samples = self._look_up(read.copy, self._sample_of(read, current), current)
-        if Match.DIFFERENT in samples and read.copy.kind is CopyKind.MEMBER and self._shares_log(position):
-            samples = {Match.SAME}  # its db file is corrupt, which the members' hashes show
-        is_forgotten &= Match.SAME not in samples
-        evidence = CopyEvidence(applied=position.db_revision, samples=samples, is_forgotten=is_forgotten)
-        evidence = replace(evidence, began_at=self.search.oldest([read.host.name]).began_at)
-        relation = relate(read.copy, evidence, current)
-        if relation is not Relation.CONTAINED:
-            return relation
-        is_continued = self._is_continued(read.copy, read.sample, current)
-        has_open_writes = any(index > position.db_index or not is_continued for index in position.writes)
-        if has_open_writes and (log := self._current_log) is not None:
-            indexes = unapplied_writes(position, [log, *(other.position for other in self.found)])
-            indexes += [] if is_continued else writes_after_fork(log, position)
-            evidence = replace(evidence, has_other_entries=lacks_entries(log, position, indexes))
-        return relate(read.copy, evidence, current)
-
-    def _sample_of(self, read: ReadCopy, current: CurrentData) -> Sample:
-        """The reverse comparison reads many pages. One snapshot stands for all since the data began."""
-        snapshots = (other for other in self.found if other.copy.kind is CopyKind.SNAPSHOT)
-        later = [other.copy for other in snapshots if 0 < current.began_at < int(other.copy.written_at)]
-        if read.copy in later and read.copy is not ranked(later)[0]:
-            return replace(read.sample, contradicts=None)
-        return read.sample
-
-    def _relate_backup(self, backup: BackupCopy, current: CurrentData) -> Relation:
-        copy, sources = backup.copy, self.search.sources
-        relation = self.session.call(relate_timeline(self.session.client, backup, current.revision))
-        if relation is None and copy.revision > 1 and may_be_rolled_back(copy, current):
-            sources.output.status("copy.downloads", name=copy.name)
-            with self.search.skipping(copy.name), downloaded(sources.backups, backup) as sample:
-                evidence = CopyEvidence(applied=copy.revision, samples=self._look_up(copy, sample, current))
-                if (relation := relate(copy, evidence, current)) is Relation.CONTAINED:
-                    self._is_continued(copy, sample, current)
-        return relation or Relation.CONTAINED
-
-    def _is_continued(self, copy: DataCopy, sample: Sample, current: CurrentData) -> bool:
-        """Whether the current data has the copy's last write. If not, and a loss is plausible, the copy is named."""
-        if not sample.writes or Match.SAME in self._look_up(copy, sample.end, current):
-            return True
-        if may_be_rolled_back(copy, current):
-            self.search.skip(copy.name, self.search.sources.output.text("copy.inconclusive"))
+def _stands_for_its_history(copy: DataCopy) -> bool:
+    """Whether the result for this copy also decides the earlier ones."""
+    if copy.is_damaged or not copy.is_trusted:
         return False
-
-    def _shares_log(self, position: DataPosition) -> bool:
-        log = self._current_log
-        return log is not None and not position.is_log_truncated and compare_logs(log, position) is Match.SAME
-
-    def _look_up(self, copy: DataCopy, whole: Sample, current: CurrentData) -> set[Match]:
-        sample = whole.until(current.revision)
-        with self.search.skipping(copy.name):
-            if sample.writes and self.serving is not None:
-                return self._look_up_in_member(sample, self.serving)
-            if sample.writes and self.newest is not None:
-                return look_up_on_host(sample, self.newest.host)
-        return set()
-
-    def _look_up_in_member(self, sample: Sample, member: MemberFacts) -> set[Match]:
-        session, host = self.session, self.search.hosts.get(member.name)
-        call = call_endpoint(
-            session.client,
-            member.endpoint,
-            lambda client: look_up_in_member(sample, client, session.timeout_s, self.listing),
-        )
-        try:
-            matches = session.loop.run(call)
-        except (PermissionDeniedError, UserEmptyError):
-            if host is None:
-                raise
-            return look_up_on_host(sample, host)
-        if Match.UNKNOWN in matches and sample.contradicts and host is not None and contradicts_host(sample, host):
-            matches.add(Match.DIFFERENT)
-        return matches
-
-    @cached_property
-    def _current_log(self) -> DataPosition | None:
-        if self.serving is not None and self.serving.name in self.search.hosts:
-            with self.search.skipping(self.serving.name):
-                return read_positions([self.search.hosts[self.serving.name]])[0]
-        return self.newest.position if self.newest else None
-
-    def _measured(self, read: ReadCopy) -> DataCopy:
-        if read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged and self._could_win(read.position):
-            self.search.sources.output.status("copy.salvages", name=read.copy.name)
-            with self.search.skipping(read.copy.name):
-                return reading.salvaged(read)
-        return read.copy
-
-    def _could_win(self, damaged: DataPosition) -> bool:
-        if not needs_new_cluster(self.search.case) or (len(self.found) == 1 and not self.search.has_backups):
-            return False
-        if self.newest is None or not damaged.has_log or damaged.is_log_truncated:
-            return True
-        return damaged.end > self.newest.position.end or not has_same_history(damaged, self.newest.position)
+    if copy.comparison is None:
+        return copy.is_settled
+    # A copy may have nothing of its own because it has deleted the keys that an earlier one still has.
+    return copy.relation is not Relation.CONTAINED or copy.comparison.theirs.is_continued

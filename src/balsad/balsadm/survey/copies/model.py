@@ -1,11 +1,16 @@
-"""`DataCopy`: one copy of a cluster's data. `ranked` puts the one with the most writes first."""
+"""`DataCopy`: one copy of a cluster's data. `CurrentData`: what it is compared with."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from balsad.balsadm.history.comparison import Comparison, Unknown
+    from balsad.balsadm.hosts.data_origin import DataOrigin
+    from balsad.balsadm.survey.data.positions import DataPosition
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 """By how much a rebuild or a restore raises the revision."""
@@ -29,7 +34,11 @@ class Relation(Enum):
     CONTAINED = auto()
     """Nothing shows a write that the current data lacks. Also if there is no current data."""
     AHEAD = auto()
+    """It has everything that the current data has, and more."""
     DIVERGED = auto()
+    """Each has something that the other lacks."""
+    UNKNOWN = auto()
+    """It shows a sign of a break, and is settled or could not be compared."""
     PREDECESSOR = auto()
     """The cluster has started again from nothing since this copy was written."""
     SUCCESSOR = auto()
@@ -49,8 +58,18 @@ class DataCopy:
     """How many earlier ones a salvage would lose."""
     written_at: float = 0.0
     relation: Relation = Relation.CONTAINED
-    is_declined: bool = False
-    """Whether the operator has already chosen other data."""
+    comparison: Comparison | None = None
+    """With the current data as `ours`. None without a sign of a break, or if `unknown` says why."""
+    unknown: Unknown | None = None
+    continued_by: str = ""
+    """The later copy of its history, whose relation and comparison these are."""
+    is_settled: bool = False
+    """Whether other data was chosen, or it is too old to matter. It then blocks nothing."""
+    mark: str = ""
+    """What identifies it in the record of a choice."""
+    is_trusted: bool = True
+    owner: str = ""
+    """Who else could have written a file that is not trusted."""
     is_running: bool = False
     is_damaged: bool = False
     is_unusable: bool = False
@@ -69,8 +88,12 @@ class DataCopy:
 
     @property
     def is_missed(self) -> bool:
-        """Whether it has writes that the cluster lacks for no known reason."""
-        return self.relation not in (Relation.CURRENT, Relation.CONTAINED, Relation.FOREIGN) and not self.is_declined
+        """Whether it has, or may have, writes that the cluster lacks for no known reason."""
+        return self.relation not in (Relation.CURRENT, Relation.CONTAINED, Relation.FOREIGN) and not self.is_settled
+
+    @property
+    def is_server(self) -> bool:
+        return self.kind in (CopyKind.MEMBER, CopyKind.UNLISTED)
 
     @property
     def usable_path(self) -> str:
@@ -82,15 +105,32 @@ class DataCopy:
         return {"name": self.name, "kind": self.kind.value, "revision": self.revision, "is_damaged": self.is_damaged}
 
 
-def ranked(copies: Iterable[DataCopy]) -> list[DataCopy]:
-    """Of two histories with a common beginning, the one with the higher revision has more writes of its own.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Choices:
+    """The copies that were given up for the current data."""
 
-    What clients have written to an emptied cluster does not outweigh the data that it has lost.
-    """
+    marks: frozenset[str] = frozenset()
+    rebuilt_at: int | None = None
+    """All below this revision."""
+    until: Mapping[CopyKind, float] = field(default_factory=dict)
+    """All of a kind that were written up to a time."""
 
-    def order(copy: DataCopy) -> tuple[float, ...]:
-        kept = copy.revision - copy.missing_revisions
-        generation = {Relation.PREDECESSOR: -1, Relation.SUCCESSOR: 1}.get(copy.relation, 0)
-        return generation, -kept, list(CopyKind).index(copy.kind), copy.is_damaged
 
-    return sorted(copies, key=order)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CurrentData:
+    """The data with which the copies are compared."""
+
+    position: DataPosition
+    """It was read after the copies, so no copy of its history is ahead of it."""
+    now: float
+    origin: DataOrigin | None = None
+    """Of the member that has had its data longest. None if no host was read."""
+    choices: Choices = field(default_factory=Choices)
+    needs_new_cluster: bool = False
+    is_member: bool = True
+    """False for a file that takes the place of the members' lost data."""
+
+    @property
+    def is_restored_by_hand(self) -> bool:
+        is_explained = self.choices.rebuilt_at is not None or bool(self.choices.until)
+        return self.origin is not None and self.origin.is_restored and not is_explained

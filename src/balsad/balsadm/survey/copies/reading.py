@@ -1,28 +1,28 @@
-"""Reads copies on their hosts: a few pages of each db file, and the log if there is one."""
+"""Reads copies on their hosts: a few pages of each db file first, and a log or all keys only on request."""
 
 from __future__ import annotations
 
-import os
 import posixpath
 import re
+import zlib
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import ExitStack
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from balsad.balsadm.base.journal import STAMP
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.snapshot_file import opened_snapshot
-from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, fetched
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.data.positions import DataPosition, read_stored
 from balsad.balsadm.survey.data.sampled_writes import Sample, read_sample
+from balsad.balsadm.survey.data.stored_keys import read_snapshot_keys, salvage_directory_keys, salvage_member_keys
 
 _PER_DIRECTORY: Final = 2
 _PER_GROUP: Final = 4
@@ -36,7 +36,10 @@ class ReadCopy:
     copy: DataCopy
     host: MemberHost
     position: DataPosition
-    sample: Sample
+    sample: Sample = field(default_factory=Sample)
+    db_path: str = ""
+    """Of a file that was found, on `host`. Empty for the server's own."""
+    has_unread_log: bool = False
 
 
 def name_of_path(host: MemberHost, path: str) -> str:
@@ -46,9 +49,8 @@ def name_of_path(host: MemberHost, path: str) -> str:
 def of_server(kind: CopyKind, host: MemberHost, position: DataPosition) -> ReadCopy:
     """Raises Problem."""
     copy = _describe(kind, host, f"{host.data_dir}/member", position)
-    return ReadCopy(
-        replace(copy, name=host.name), host, position, read_sample(host) if position.db_revision else Sample()
-    )
+    sample = read_sample(host) if position.db_revision else Sample()
+    return ReadCopy(replace(copy, name=host.name, mark=_mark(position, sample)), host, position, sample)
 
 
 def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str]) -> ReadCopy | None:
@@ -59,13 +61,40 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         return None
     if kind is CopyKind.SNAPSHOT and position.db_reason:
         raise Problem("system", path=db_path, reason=position.db_reason)
-    if kind is CopyKind.DIRECTORY:
-        position = read_stored(host, db_path, f"{file.path}/wal")
     sample = read_sample(host, db_path)
-    if 0 < sample.revision < position.db_revision and not position.writes:  # a raised revision stands for no write
+    if 0 < sample.revision < position.db_revision:  # a raised revision stands for no write
         position = replace(position, db_revision=sample.revision, revision=sample.revision)
-    copy = replace(_describe(kind, host, file.path, position), written_at=file.written_at)
-    return ReadCopy(copy, host, position, sample)
+    copy = replace(
+        _describe(CopyKind.SNAPSHOT, host, file.path, position),
+        kind=kind,
+        written_at=file.written_at,
+        mark=_mark(position, sample),
+        is_trusted=file.is_trusted,
+        owner=file.owner,
+    )
+    return ReadCopy(copy, host, position, sample, db_path, has_unread_log=kind is CopyKind.DIRECTORY)
+
+
+def with_log(directory: ReadCopy) -> ReadCopy:
+    """Transfer the log of a directory, of which only the db file was read. Raises Problem, OSError."""
+    copy = directory.copy
+    position = read_stored(directory.host, directory.db_path, f"{copy.path}/wal")
+    if not position.writes:
+        position = replace(position, db_revision=directory.position.db_revision, revision=copy.revision)
+    whole = _describe(copy.kind, directory.host, copy.path, position)
+    whole = replace(whole, written_at=copy.written_at, mark=copy.mark, is_trusted=copy.is_trusted, owner=copy.owner)
+    return replace(directory, copy=whole, position=position, has_unread_log=False)
+
+
+def _mark(position: DataPosition, sample: Sample) -> str:
+    """Identify a db file by its content, so that a choice still holds after the file is renamed or copied."""
+    writes = [(write.key, write.mod_revision, write.version) for write in sample.writes.values()]
+    return f"{position.db_revision}-{position.db_index}-{zlib.crc32(repr(writes).encode()):08x}"
+
+
+def packed_mark(file: StoredFile) -> str:
+    """Identify a compressed file without opening it."""
+    return f"packed-{file.size_bytes}-{int(file.written_at)}"
 
 
 def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: ExitStack) -> ReadCopy | None:
@@ -74,7 +103,8 @@ def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: Exit
     unpacked = replace(file, path=scratch.enter_context(opened_snapshot(packed)))
     if (read := of_file(CopyKind.SNAPSHOT, replace(host, ssh=""), unpacked, peers)) is None:
         return None
-    return replace(read, copy=replace(read.copy, name=name_of_path(host, file.path), ssh=host.ssh, path=file.path))
+    copy = replace(read.copy, name=name_of_path(host, file.path), ssh=host.ssh, path=file.path, mark=packed_mark(file))
+    return replace(read, copy=copy)
 
 
 def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPosition) -> DataCopy:
@@ -98,14 +128,14 @@ def is_from_repair(directory: StoredFile) -> bool:
     return bool(_MOVED_BY_REPAIR.search(directory.path))
 
 
-def is_placed_by_repair(listing: HostListing) -> bool:
+def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
     """Whether balsadm has installed the member's data. It writes the new data before it moves the old aside."""
-    return any(is_from_repair(old) and old.written_at >= listing.began_at for old in listing.moved)
+    return any(is_from_repair(old) and old.written_at >= origin.created_at for old in listing.moved)
 
 
-def worth_reading(listing: HostListing) -> list[StoredFile]:
+def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
     """The newest snapshots, and the last before the member began: a job goes on saving an emptied cluster."""
-    earlier = [file for file in listing.snapshots if file.written_at <= listing.began_at]
+    earlier = [file for file in listing.snapshots if origin is not None and file.written_at <= origin.placed_at]
     largest = sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
     return list(dict.fromkeys([*_newest(listing.snapshots), *_newest(earlier), *largest]))
 
@@ -120,16 +150,24 @@ def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:
     return selected[:_PER_GROUP]
 
 
-def salvaged(damaged: ReadCopy) -> DataCopy:
-    """With what a salvage on this machine saves of a member's files. Raises Problem, OSError."""
-    with scratch_dir(os.environ, "restores") as directory:
-        files, scratch, path = (os.path.join(directory, name) for name in ("copy", "work", "db"))
-        HostWork(damaged.host, "").fetch_data_dir(files)
-        try:
-            result = salvage(files, scratch, path)
-        except Problem as problem:
-            if problem.id != "does-not-restore":
-                raise
-            return replace(damaged.copy, is_unusable=True)
+def read_keys(read: ReadCopy) -> KeySet:
+    """All keys of a copy, with its log applied. Of damaged files, what a salvage saves. Raises Problem, OSError."""
+    if not read.db_path:
+        return salvage_member_keys(read.host).keys
+    position = read.position
+    is_applied = position.has_log and all(index <= position.db_index for index in position.writes)
+    if read.copy.kind is CopyKind.SNAPSHOT or read.copy.has_db_only or (is_applied and not position.db_reason):
+        return read_snapshot_keys(read.host.ssh, read.db_path)
+    return salvage_directory_keys(read.host.ssh, read.copy.path).keys
+
+
+def salvaged(damaged: ReadCopy) -> tuple[DataCopy, KeySet | None]:
+    """A member with what a salvage on this machine saves of its files, if anything. Raises Problem, OSError."""
+    try:
+        keys, result = salvage_member_keys(damaged.host)
+    except Problem as problem:
+        if problem.id != "does-not-restore":
+            raise
+        return replace(damaged.copy, is_unusable=True), None
     holes = (range(first, min(last or result.revision, result.revision) + 1) for first, last in result.loss.revisions)
-    return replace(damaged.copy, revision=result.revision, missing_revisions=sum(map(len, holes)))
+    return replace(damaged.copy, revision=result.revision, missing_revisions=sum(map(len, holes))), keys

@@ -18,6 +18,7 @@ and so has a member that was started with --force-new-cluster. The first row tha
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import StrEnum
 
 from balsad.balsadm.cluster.verdict import quorum_of
@@ -30,6 +31,17 @@ class Match(StrEnum):
     SAME = "same"
     DIFFERENT = "different"
     UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Sampled:
+    """What other data has of the writes that were sampled from a db file."""
+
+    match: Match = Match.UNKNOWN
+    has_last_write: bool = False
+    """Otherwise, a match shows only a common beginning."""
+    lacks_every_key: bool = False
+    """Whether a running member has none of the sampled keys, not even in a later version."""
 
 
 def combine(verdicts: Iterable[Match]) -> Match:
@@ -61,6 +73,16 @@ def compare_logs(first: DataPosition, second: DataPosition) -> Match:
 def has_same_history(first: DataPosition, second: DataPosition) -> bool:
     """Whether nothing in two logs contradicts a common history."""
     return compare_logs(first, second) is not Match.DIFFERENT
+
+
+def have_one_revision_count(first: DataPosition, second: DataPosition) -> bool:
+    """Whether the revisions of two db files fit their indexes. In one history, each revision needs an entry."""
+    if not (first.db_revision and second.db_revision):
+        return True
+    older, newer = sorted((first, second), key=lambda position: position.db_index)
+    revisions = newer.db_revision - older.db_revision
+    is_ordered = revisions >= 0 or not older.db_index  # a backup has no index
+    return is_ordered and revisions <= newer.db_index - older.db_index
 
 
 def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:

@@ -4,7 +4,7 @@ Everything here is a pure function of evidence that kept_evidence.py has read. T
 gate both get their answers from it. In each table, the first row that applies decides.
 
 A member whose history is DIFFERENT loses all its writes. An UNKNOWN history is treated as the same, and the statement
-says that it could not be compared.
+says that it could not be compared. lost_keys.py corrects all this if a member loses writes, or `is_unconfirmed`.
 
 KeptLog: the log of one member, the source, from which a new cluster is made
 
@@ -25,7 +25,7 @@ KeptSnapshot: a backup, a snapshot file or salvaged data
 
     the member                                          history
     its files were salvaged whole, and are unchanged    SAME, and it loses nothing
-    is behind it, and unchanged since it was sampled    by the samples; UNKNOWN if only its log has some writes
+    is behind it, and unchanged since it was sampled    by the samples; UNKNOWN unless they include its last write
     has not reached the snapshot's revision             DIFFERENT
     the snapshot has no revisions                       SAME with a common member ID, else DIFFERENT
     only reports its position                           UNKNOWN
@@ -65,7 +65,13 @@ from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
 from balsad.balsadm.survey.data.auth_and_leases import MANY, StateMark
-from balsad.balsadm.survey.data.histories import Match, compare_logs, covers_every_quorum, has_same_history
+from balsad.balsadm.survey.data.histories import (
+    Match,
+    compare_logs,
+    covers_every_quorum,
+    has_same_history,
+    have_one_revision_count,
+)
 from balsad.balsadm.survey.data.lost_writes import Bound, Loss, LossKind
 from balsad.balsadm.survey.data.positions import DataPosition
 from balsad.server.storage import schema
@@ -89,6 +95,14 @@ class Kept(ABC):
     @abstractmethod
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         """Whether every acknowledged write is in it, or in one of these members' files."""
+
+    def is_source(self, position: DataPosition) -> bool:
+        """Whether it is made of this member's data."""
+        return False
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        """Whether only a comparison of all keys can show that it has the writes in the member's db file."""
+        return self.history(position) is not Match.SAME
 
     def can_compare(self, position: DataPosition) -> bool:
         return position.has_log
@@ -114,6 +128,16 @@ class KeptLog(Kept):
     """Whether the source is chosen again once all members have stopped."""
     samples: Mapping[str, Match] = field(default_factory=dict)
     """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
+    confirmed: frozenset[str] = frozenset()
+    """The members whose last sampled write the source has, or whose log it shares without a sample that differs."""
+
+    def is_source(self, position: DataPosition) -> bool:
+        return position.name == self.source.name
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        if position.db_revision <= 1 or position.is_reported or self.source.is_reported:
+            return False
+        return position.name not in self.confirmed or not have_one_revision_count(position, self.source)
 
     def needs_samples(self, position: DataPosition) -> bool:
         """Whether it has keys, and the logs leave its history open."""
@@ -129,7 +153,7 @@ class KeptLog(Kept):
     def lacks(self, position: DataPosition) -> Loss | None:
         source = self.source
         if self.history(position) is Match.DIFFERENT:
-            return _whole_history(position)
+            return whole_history(position)
         if not position.has_log:
             return _revisions(position, source.revision) if source.revision else None
         if position.is_log_truncated and (revisions := _revisions(position, source.revision)):
@@ -141,7 +165,7 @@ class KeptLog(Kept):
         if (common := _last_common_index(source, position)) is not None:
             return _entries(position, common)
         if not position.revision:
-            return _whole_history(position)
+            return whole_history(position)
         revisions = _revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
         return revisions or _entries(position, source.commit)
 
@@ -261,6 +285,12 @@ class KeptSnapshot(Kept):
     verdicts: Sequence[tuple[DataPosition, Match]]
     """Each examined member, with the result of `continues_snapshot`."""
 
+    def is_source(self, position: DataPosition) -> bool:
+        return self.mark.has_all_of(position)
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        return bool(position.revision) and self.history(position) is not Match.SAME
+
     def history(self, position: DataPosition) -> Match:
         own = next(verdict for other, verdict in self.verdicts if other == position)
         sampled = {mark: Match(value) for mark, value in self.mark.earlier}.get(write_mark(position))
@@ -274,7 +304,7 @@ class KeptSnapshot(Kept):
         if not position.revision or self.mark.has_all_of(position):
             return None
         if self.history(position) is Match.DIFFERENT:
-            return _whole_history(position)
+            return whole_history(position)
         loss = _revisions(position, max(1, self.mark.revision))
         auth, leases = (verdict is Match.DIFFERENT for verdict in self._compare_state(position))
         if auth or leases:
@@ -324,6 +354,10 @@ class KeptCluster(Kept):
     member_ids: frozenset[str] = frozenset()
     samples: Match = Match.UNKNOWN
     """Whether they have the writes sampled from the member's db file."""
+    has_last_write: bool = False
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        return position.db_revision > 1 and not position.is_reported and not self.has_last_write
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:
@@ -337,7 +371,7 @@ class KeptCluster(Kept):
         return self.samples
 
     def lacks(self, position: DataPosition) -> Loss | None:
-        return None if self.follows(position) else _whole_history(position)
+        return None if self.follows(position) else whole_history(position)
 
     def follows(self, position: DataPosition) -> bool:
         return self.history(position) is not Match.DIFFERENT
@@ -366,7 +400,7 @@ def _revisions(position: DataPosition, after: int, *, source_may_have_more: bool
     return replace(_loss(position, LossKind.REVISIONS, position.revision - after, after + 1), bound=bound)
 
 
-def _whole_history(position: DataPosition) -> Loss | None:
+def whole_history(position: DataPosition) -> Loss | None:
     if not position.has_writes:
         return None
     if not position.revision:  # its db cannot be read

@@ -14,7 +14,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.data.auth_and_leases import read_state
-from balsad.balsadm.survey.data.histories import Match, combine
+from balsad.balsadm.survey.data.histories import Match, Sampled
 from balsad.balsadm.survey.data.kept_data import (
     KeptCluster,
     KeptLog,
@@ -26,7 +26,7 @@ from balsad.balsadm.survey.data.kept_data import (
 )
 from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
 from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
-from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_member, look_up_in_db, read_sample
+from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_db, look_up_in_member, read_sample
 from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets
@@ -35,13 +35,20 @@ from balsad.server.storage.bolt import View
 
 
 def with_samples(
-    kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Match]
+    kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Sampled]
 ) -> KeptLog:
     """`compare` looks a sample up in the source's db file."""
-    pairs = zip(hosts, positions, strict=True)
-    return replace(
-        kept, samples={log.name: compare(read_sample(host)) for host, log in pairs if kept.needs_samples(log)}
-    )
+    samples, confirmed = {}, set()
+    for host, position in zip(hosts, positions, strict=True):
+        if kept.needs_samples(position):
+            sampled = compare(read_sample(host))
+            samples[position.name] = sampled.match
+            if sampled.has_last_write:
+                confirmed.add(position.name)
+        elif position.db_revision > 1 and not kept.is_source(position):
+            if compare(read_sample(host)).match is not Match.DIFFERENT:
+                confirmed.add(position.name)
+    return replace(kept, samples=samples, confirmed=frozenset(confirmed))
 
 
 def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
@@ -68,8 +75,9 @@ def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberH
             (position,) = read_positions([host])
             # An only voter is behind no snapshot of its own history.
             is_behind = position.revision < mark.revision and len(position.voters) > 1
-            if is_behind and combine(look_up_in_db(read_sample(host), view)) is Match.SAME:
-                earlier.append((write_mark(position), Match.SAME if position.has_exact_revision else Match.UNKNOWN))
+            if is_behind and (sampled := look_up_in_db(read_sample(host), view)).match is Match.SAME:
+                is_confirmed = sampled.has_last_write and position.has_exact_revision
+                earlier.append((write_mark(position), Match.SAME if is_confirmed else Match.UNKNOWN))
     return replace(mark, earlier=tuple(earlier))
 
 
@@ -116,16 +124,17 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
     if kept.history(position) is Match.DIFFERENT:
         return kept  # samples could not change that
     endpoints = [member.endpoint for member in alive if member.revision == revision]
-    return replace(kept, samples=_compare_with_cluster(cluster, sample.until(revision), endpoints))
+    sampled = _compare_with_cluster(cluster, sample.until(revision), endpoints)
+    return replace(kept, samples=sampled.match, has_last_write=sampled.has_last_write)
 
 
-def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Match:
+def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Sampled:
     alternating = cycle(endpoints)
 
-    def compare() -> Match:
+    def compare() -> Sampled:
         try:
-            return cluster.at(next(alternating), lambda client: compare_with_member(sample, client, cluster.timeout_s))
+            return cluster.at(next(alternating), lambda client: look_up_in_member(sample, client, cluster.timeout_s))
         except (PermissionDeniedError, UserEmptyError):
-            return Match.UNKNOWN
+            return Sampled()
 
-    return cluster.settled(compare) if sample.writes else Match.UNKNOWN
+    return cluster.settled(compare) if sample.writes else Sampled()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any
 
@@ -72,6 +72,43 @@ class V2Loss:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class KeyList:
+    count: int
+    summary: str
+    """The largest prefixes, each with its number of keys."""
+    names: tuple[str, ...]
+    """The first keys in their order."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeyLoss:
+    """The comparison of a member's keys with the kept data, at the time of the plan."""
+
+    members: tuple[str, ...]
+    """The compared member, and those whose logs end earlier in the same history."""
+    write_marks: tuple[str, ...]
+    """Their `write_mark` at that time."""
+    own: KeyList
+    """The keys that only this member has created or changed."""
+    conflicts: KeyList
+    deleted: KeyList
+    """The keys that it has deleted, and that return."""
+    is_other_history: bool
+    is_continued: bool
+    """Whether the kept data may be a later state of it."""
+    can_be_merged: bool
+
+    @property
+    def may_be_deleted(self) -> bool:
+        """Whether its own keys are either lost, or were deleted later."""
+        return self.is_continued and self.own.count > 0
+
+    def as_result(self) -> dict[str, Any]:
+        lists = {"own": asdict(self.own), "conflicts": asdict(self.conflicts), "deleted": asdict(self.deleted)}
+        return {"members": list(self.members), **lists, "may_be_deleted": self.may_be_deleted}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LostWrites:
     """What an operation loses. The journal stores the statement that the operator has confirmed."""
 
@@ -89,6 +126,7 @@ class LostWrites:
     peer_urls: tuple[str, ...] = ()
     """Those of all members that the examined files list. The statement holds for these members only."""
     v2: tuple[V2Loss, ...] = ()
+    keys: tuple[KeyLoss, ...] = ()
 
     def beyond(self, announced: LostWrites) -> list[str]:
         """The members that would lose more than was announced."""
@@ -120,6 +158,7 @@ class LostWrites:
             "is_open": bool(self.serving),
             "unexamined": unexamined,
             "keys_only": list(self.keys_only),
+            "keys": [loss.as_result() for loss in self.keys],
             "v2": [loss.as_result() for loss in self.v2],
             "members": [{name: getattr(loss, name) for name in fields} for loss in self.members],
         }

@@ -25,6 +25,7 @@ class SituationId(StrEnum):
     SCALED_DOWN = "scaled-down"
     TWO_HISTORIES = "two-histories"
     WRITES_ELSEWHERE = "writes-elsewhere"
+    UNCOMPARED = "uncompared"
     SKIPS_WRITES = "skips-writes"
     CLONE = "clone"
     ADDRESS_CHANGED = "address-changed"
@@ -104,6 +105,8 @@ class Situation:
     copies: tuple[DataCopy, ...] = ()
     """Those between which there is a choice, the advised one first."""
     facts: Mapping[str, object] = field(default_factory=dict)
+    way_back: str = ""
+    """If `command` merges a copy: the command that replaces the cluster's data with it instead."""
 
     @property
     def fields(self) -> dict[str, object]:

@@ -1,13 +1,13 @@
-"""Rules that choose between copies of the data. The first advice keeps the most writes."""
+"""Rules that choose between copies of the data. The first advice keeps the most keys."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import Final
 
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.survey.conditions import Condition
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD, CopyKind, DataCopy, Relation, ranked
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.evidence import DataState, HostAccess
 from balsad.balsadm.survey.facts import Facts, MemberFacts
 from balsad.balsadm.survey.table import blockers, members
@@ -30,6 +30,7 @@ from balsad.balsadm.survey.table.case import (
     gone_flag,
     names_of,
 )
+from balsad.balsadm.survey.table.copy_order import ranked
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,
@@ -40,14 +41,12 @@ from balsad.balsadm.survey.table.situation import (
     repaired_by,
 )
 
-_SERVERS: Final = (CopyKind.MEMBER, CopyKind.UNLISTED)
-
 # ---- the cluster serves, or would after a start
 
 
 def other_histories(case: Case) -> Iterator[Situation]:
     """Only the operator knows which history the applications need."""
-    facts, others = case.facts, ranked(_competing(case))
+    facts, others = case.facts, _competing(case)
     candidates = [member for member in case.having(*INTACT) if member.responds or not facts.has_quorum]
     if 0 < sum(rival.is_member for rival in facts.rivals) < case.quorum:  # too few to replace those that they outvote
         candidates += [member for member in facts.members if member.name in facts.divergent]
@@ -61,57 +60,98 @@ def other_histories(case: Case) -> Iterator[Situation]:
         yield from () if isinstance(action, Rebuild) else members.forced(case)
     cloned = {member.host.data_of for member in facts.members}  # what such a member reports may be its clone's
     sources = [member for member in own if member.id not in cloned] or own
-    ours, theirs = ranked(_copy_of(facts, member) for member in sources)[0], others[0]
-    is_ours_first = _is_preferred(facts, own, ours, theirs)
+    ours = _current_copy(facts, sources)
+    if (situation := _advise(case, ours, others)) is not None:
+        yield replace(situation, action=action, facts={"ours": ", ".join(names_of(own)), **situation.facts})
+
+
+def _current_copy(facts: Facts, members: Sequence[MemberFacts]) -> DataCopy:
+    copies = ranked(_copy_of(facts, member) for member in members)
+    return next((copy for copy in copies if copy.relation is Relation.CURRENT), copies[0])
+
+
+def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation | None:
+    """The choice between the current data and the best other copy. None if the members should be started first."""
+    facts, theirs = case.facts, others[0]
+    servers = tuple(copy.name for copy in others if copy.is_server)
+    is_ours_first = _can_merge(theirs) or _is_preferred(facts, ours, theirs)
+    if is_ours_first and not (facts.has_quorum or servers or case.answers.source):
+        return None
     first, second = (ours, theirs) if is_ours_first else (theirs, ours)
-    is_stray = facts.has_quorum and is_ours_first and others == [theirs] and theirs.kind is CopyKind.MEMBER
-    servers = tuple(copy.name for copy in others if copy.kind in _SERVERS)
-    sides = {"ours": ", ".join(names_of(own)), "revision": ours.revision, "other_revision": theirs.revision}
-    yield Situation(
+    keep, go_back = recover_with("--from", ours.name), recover_with("--from", theirs.name, "--dry-run")
+    choice = Situation(
         SituationId.TWO_HISTORIES if servers else SituationId.WRITES_ELSEWHERE,
         servers if theirs.name in servers else (theirs.name, *servers),
-        command=RecoverMember(theirs.name, theirs.peer_url).line if is_stray else recover_with("--from", first.name),
+        command=recover_with("--from", first.name),
         otherwise=recover_with("--from", second.name, *(["--dry-run"] if servers or is_ours_first else [])),
-        action=action,
         question=Question.HISTORY,
         copies=(first, second, *others[1:]),
-        facts={**sides, "first": first.name, "second": second.name},
+        facts={
+            "revision": ours.revision,
+            "other_revision": theirs.revision,
+            "first": first.name,
+            "second": second.name,
+        },
     )
 
+    if theirs.unknown is not None:
+        show = command_line("balsadm", "diff", "--from", theirs.name) if facts.has_quorum else go_back
+        command = recover_with("--user", "root") if theirs.unknown.needs_login else show
+        fields = {**choice.facts, "reason": theirs.unknown.reason}
+        return replace(choice, id=SituationId.UNCOMPARED, command=command, otherwise=keep, facts=fields)
+    if theirs.comparison is None and not facts.are_copies_read:  # `status` and the guard do not read keys
+        return replace(choice, command=RECOVER, otherwise="", facts={**choice.facts, "variant": "unread"})
+    if _can_merge(theirs) and facts.has_quorum:
+        merge = command_line("balsadm", "restore", theirs.name, "--merge")
+        choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, facts={**choice.facts, "variant": "merge"})
+        return replace(choice, command=merge, otherwise=keep, way_back=go_back)
+    if facts.has_quorum and is_ours_first and len(others) == 1 and theirs.kind is CopyKind.MEMBER:
+        return replace(choice, command=RecoverMember(theirs.name, theirs.peer_url).line)
+    return choice
 
-def _is_preferred(facts: Facts, own: Sequence[MemberFacts], ours: DataCopy, theirs: DataCopy) -> bool:
-    """Whether the data of the members `own` is advised first. The cluster that balsadm knows outranks a second one."""
-    if any(rival.is_member for rival in facts.rivals):
+
+def _can_merge(copy: DataCopy) -> bool:
+    """Whether it is a file, and a merge keeps keys that either side alone would lose."""
+    comparison = copy.comparison
+    if comparison is None or comparison.common is None or copy.is_server or not copy.is_trusted:
         return False
-    is_recorded = bool(facts.rivals) and any(facts.recorded_id == member.cluster_id != "" for member in own)
-    if ours.revision > theirs.revision and facts.placed_by_hand.intersection(names_of(own)):
-        ours = _without_bump(ours, theirs)
-    elif theirs.revision > ours.revision and theirs.name in facts.placed_by_hand:
-        theirs = _without_bump(theirs, ours)
-    return is_recorded or ranked([ours, theirs])[0] is ours
+    return copy.relation is Relation.DIVERGED and len(comparison.theirs.own) > len(comparison.theirs.leased)
 
 
-def _without_bump(higher: DataCopy, lower: DataCopy) -> DataCopy:
-    """The revisions that a restore by hand has skipped are no writes."""
-    skipped = round((higher.revision - lower.revision) / REVISIONS_AHEAD) * REVISIONS_AHEAD
-    return replace(higher, missing_revisions=higher.missing_revisions + skipped)
+def _is_preferred(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
+    """Whether the current data is advised first. Nothing replaces it without a comparison."""
+    if theirs.comparison is None:
+        return True
+    # The keys of a stranger at a member's address do not count against the cluster that balsadm knows.
+    is_recorded = bool(facts.rivals) and facts.recorded_id == ours.cluster_id != ""
+    if is_recorded and theirs.comparison.common is None and theirs.relation is Relation.DIVERGED:
+        return True
+    return ranked([ours, theirs])[0] is ours
 
 
 def _competing(case: Case) -> list[DataCopy]:
-    """If a new cluster is needed anyway, its source is chosen there, unless a server has a history of its own."""
-    copies = {copy.name: copy for copy in case.facts.copies if copy.is_missed}
-    if not case.can_serve:
-        copies = {name: copy for name, copy in copies.items() if copy.kind in _SERVERS and not copy.is_damaged}
-    for rival in case.facts.rivals:
-        kind = CopyKind.MEMBER if rival.name in names_of(case.facts.members) else CopyKind.UNLISTED
-        copy = copies.get(rival.name, DataCopy(kind=kind, name=rival.name, relation=Relation.DIVERGED))
+    """The copies between which and the current data the operator must choose, the best first."""
+    facts = case.facts
+    found = {copy.name: copy for copy in facts.copies}
+    copies = {name: copy for name, copy in found.items() if copy.is_missed}
+    if not case.can_serve:  # the source of a new cluster is chosen later, unless a server has a history of its own
+        copies = {name: copy for name, copy in copies.items() if copy.is_server and not copy.is_damaged}
+    for rival in facts.rivals:
+        kind = CopyKind.MEMBER if rival.name in names_of(facts.members) else CopyKind.UNLISTED
+        copy = found.get(rival.name, DataCopy(kind=kind, name=rival.name, relation=Relation.UNKNOWN))
         copies[rival.name] = replace(copy, revision=rival.revision, is_running=True)
-    return list(copies.values())
+    if not copies and case.answers.source in names_of(facts.members):  # the operator chooses, instead of the majority
+        copies = {member.name: _copy_of(facts, member) for member in facts.members if member.name in facts.divergent}
+    # A server that could not be compared may have the most keys. A file can wait, because no choice discards it.
+    ordered = ranked(copies.values())
+    unknown = [copy for copy in ordered if copy.unknown is not None]
+    compared = [copy for copy in ordered if copy.unknown is None]
+    return [*(copy for copy in unknown if copy.is_server), *compared, *(copy for copy in unknown if not copy.is_server)]
 
 
 def _keep_history(case: Case, others: Sequence[DataCopy]) -> RecoveryAction:
     facts, source = case.facts, case.answers.source
-    servers = [copy for copy in others if copy.kind in _SERVERS]
+    servers = [copy for copy in others if copy.is_server]
     if source in names_of(facts.members) and all(copy.name != source for copy in others):
         if not servers:
             return KeepCurrent()
@@ -148,8 +188,8 @@ def _rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuil
     if copy is None:
         return RestoreCopy(source)
     if copy.kind is CopyKind.BACKUP:
-        return RestoreCopy("latest", timeline=copy.timeline)
-    if copy.kind in _SERVERS and not copy.is_damaged:
+        return RestoreCopy("latest", timeline=copy.timeline if case.can_serve or source != "latest" else "")
+    if copy.is_server and not copy.is_damaged:
         return from_server(source)
     if copy.kind is CopyKind.MEMBER and not facts.has_quorum:
         return SalvageData(source if len(facts.members) > 1 else "")
@@ -226,6 +266,9 @@ def best_source(case: Case) -> Iterator[Situation]:
         situation, otherwise = repaired_by(from_survivors, SituationId.MAJORITY_WITHOUT_DATA, *names), ""
     elif best.kind not in (CopyKind.MEMBER, CopyKind.BACKUP):
         command = recover_with("--from", best.name, *gone)
+        if not best.is_trusted:  # the table shows it with its owner
+            yield replace(next(no_source(case)), copies=tuple(copies))
+            return
         situation = Situation(SituationId.FOUND_COPY, command=command, question=Question.SOURCE)
     elif survivors:
         situation = repaired_by(action, SituationId.MORE_ELSEWHERE)
@@ -252,7 +295,7 @@ def unread_sources(case: Case) -> Iterator[Situation]:
 
 
 def _new_cluster(case: Case, source: str) -> Rebuild:
-    servers = [copy for copy in case.facts.copies if copy.name == source and copy.kind in _SERVERS]
+    servers = [copy for copy in case.facts.copies if copy.name == source and copy.is_server]
     action = _rebuild_from(case, source, RecoverQuorum)
     return replace(action, gone=names_of(case.lost), members=_reunited(case.facts, servers))
 
@@ -272,9 +315,9 @@ def _sources(case: Case) -> list[DataCopy]:
     if not (intact or damaged):  # the files of a member that its peers have rejected may be all that is left
         outdated = [_copy_of(facts, member) for member in facts.members if member.host.data is DataState.OUTDATED]
         others += [replace(copy, kind=CopyKind.UNLISTED) for copy in outdated if copy.revision > 1]
-    others = [copy for copy in others if not copy.is_declined]
     if (health := facts.newest_backups) is not None and facts.restorable_revision:
         backup = DataCopy(kind=CopyKind.BACKUP, name="latest", revision=health.latest_revision)
+        backup = next((copy for copy in facts.copies if copy.name == backup.name and copy.comparison), backup)
         others.append(replace(backup, path=health.target, written_at=health.stored_ms / 1000))
     own = intact or damaged
     unread = [] if any(copy.revision for copy in own) else own

@@ -24,7 +24,7 @@ from balsad.balsadm.survey.data.kept_data import (
 )
 from balsad.balsadm.survey.data.lost_writes import LostWrites
 from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.data.sampled_writes import Sample, compare_with_data_dir
+from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_file
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema
@@ -274,12 +274,13 @@ def test_sampled_writes_are_looked_up_in_a_db_file(case: tuple, tmp_path: Path) 
     with closing(Backend.open(UnsyncedDisk(), str(tmp_path / "member/snap/db"))) as backend:
         for bucket in (schema.KEY, schema.META):
             backend.create_bucket(bucket)
-        backend.put(schema.KEY, row(8), KeyValue(key=b"k", value=b"v", mod_revision=8).SerializeToString())
+        backend.put(schema.KEY, row(8), KeyValue(key=b"k", value=b"v", mod_revision=8, version=1).SerializeToString())
         for mark in (b"scheduledCompactRev", b"finishedCompactRev"):
             backend.put(schema.META, mark, row(5))
         backend.commit()
     sample = {
-        row(revision): KeyValue(key=b"k", value=value, mod_revision=revision) for revision, value in values.items()
+        row(revision): KeyValue(key=b"k", value=value, mod_revision=revision, version=1)
+        for revision, value in values.items()
     }
 
-    assert compare_with_data_dir(Sample(sample), str(tmp_path)) is verdict
+    assert look_up_in_file(Sample(sample), str(tmp_path / "member/snap/db")).match is verdict

@@ -1,0 +1,85 @@
+"""Since when a member has had its data, and which other copies were given up for it. All functions raise Problem.
+
+    DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041, "marks": ["57-61"]}
+
+The record is part of the data, so every machine sees it, and it lapses when the data is replaced. etcd ignores it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.transport.script import load_script
+
+RECORD_NAME: Final = "balsad-settled"
+_SCRIPT: Final = load_script(__name__, "data_origin.sh")
+_FORMAT: Final = 1
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SettledRecord:
+    revision: int
+    """Of the cluster when the record was written. It does not apply to data that is behind that."""
+    rebuilt_at: int | None = None
+    """The revision at which balsadm has started this cluster, above all that it knew of the earlier one."""
+    marks: tuple[str, ...] = ()
+    """Of the copies that the operator has declined or merged."""
+
+    def encode(self) -> bytes:
+        return json.dumps({"format": _FORMAT, **to_plain(self)}).encode()
+
+
+def parse_record(text: str) -> SettledRecord | None:
+    """None if it is damaged or of a later format, so that the operator is asked again."""
+    try:
+        fields = json.loads(text)
+        return of_plain(SettledRecord, fields) if fields["format"] == _FORMAT else None
+    except (ValueError, LookupError, TypeError, OverflowError):
+        return None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataOrigin:
+    created_at: float
+    """The birth time of its log. Where `stat` has none, the time of its oldest file: the data may be older."""
+    placed_at: float
+    """The same, or the later time at which its directory was moved here."""
+    is_restored: bool = False
+    """Whether the data still shows that it was made from a snapshot."""
+    record: SettledRecord | None = None
+
+
+def read_origin(host: MemberHost) -> DataOrigin | None:
+    """None if the member has no data."""
+    wal_dir = host.wal_dir or f"{host.data_dir}/member/wal"
+    return parse_origin(machine_of(host).run(_SCRIPT.call("read_origin", host.data_dir, wal_dir, _record_path(host))))
+
+
+def parse_origin(output: str) -> DataOrigin | None:
+    times: dict[str, list[float]] = defaultdict(list)
+    record = None
+    for line in output.split("\n"):
+        kind, _, value = line.partition(" ")
+        if kind == "record":
+            record = parse_record(value)
+        elif value.isdecimal() and int(value):  # for an unknown birth time, `stat` prints 0, ? or W
+            times[kind].append(float(value))
+    if not times["modified"]:
+        return None
+    created_at = min(times["born"] or times["modified"])
+    placed_at = max([created_at, *times["moved"]])
+    return DataOrigin(created_at=created_at, placed_at=placed_at, is_restored=bool(times["restored"]), record=record)
+
+
+def write_record(host: MemberHost, record: SettledRecord) -> None:
+    machine_of(host).run(_SCRIPT.call("write_record", _record_path(host)), send=record.encode())
+
+
+def _record_path(host: MemberHost) -> str:
+    return f"{host.data_dir}/member/{RECORD_NAME}"

@@ -1,0 +1,103 @@
+"""Reads and prints, for the data gate, the keys that are lost with the data that an operation moves aside."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.history.key_sets import read_live_keys
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.survey.data.histories import Match
+from balsad.balsadm.survey.data.kept_data import Kept
+from balsad.balsadm.survey.data.lost_keys import describe_loss, groups_to_compare
+from balsad.balsadm.survey.data.lost_writes import KeyLoss
+from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.data.stored_keys import read_applied_keys, read_member_keys
+from balsad.errors import RequestError
+
+
+def compare_displaced(
+    cluster: ClusterClient,
+    output: Output,
+    kept: Kept,
+    read_kept_keys: Callable[[], KeySet],
+    hosts: Sequence[MemberHost],
+    positions: Sequence[DataPosition],
+    serving: Sequence[DataPosition],
+) -> tuple[KeyLoss, ...]:
+    """Keys that cannot be read are reported. The statement then rests on the logs and the samples."""
+    host_of = {host.name: host for host in hosts}
+    running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
+    seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
+    hashes_differ = seems_complete and _have_different_hashes(cluster)
+    losses = []
+    for group in groups_to_compare(kept, positions, running, hashes_differ=hashes_differ):
+        first, host = group[0], host_of[group[0].name]
+        needs_log = kept.lacks(first) is not None or kept.history(first) is Match.UNKNOWN
+        output.status("copy.compares", name=first.name)
+        try:
+            keys = _read_if_running(cluster, host) if first in running or first.is_reported else None
+            if keys is None:
+                keys = read_member_keys(host) if needs_log and first.has_log else read_applied_keys(host)
+            comparison = compare(read_kept_keys(), keys)  # read second, so that a running cluster is not behind
+        except (Problem, OSError, RequestError) as error:
+            members = ", ".join(position.name for position in group)
+            output.say("key-loss.unknown", members=members, reason=_explain(output, error))
+        else:
+            losses.append(describe_loss(kept, group, comparison, is_corrupt=hashes_differ and first in running))
+    return tuple(losses)
+
+
+def read_source_keys(cluster: ClusterClient, host: MemberHost) -> KeySet:
+    """The keys of a member that may be running. Raises Problem, OSError."""
+    return _read_if_running(cluster, host) or read_member_keys(host)
+
+
+def read_cluster_keys(cluster: ClusterClient, except_id: int) -> KeySet:
+    """The keys of the members other than `except_id`. Raises Problem, RequestError."""
+    others = [member for member in cluster.probe() if except_id != member.member.ID and member.is_alive]
+    if not others:
+        raise Problem("no-answer", endpoints=", ".join(cluster.client.endpoints))
+    best = max(others, key=lambda member: member.is_healthy)
+    return cluster.at(best.endpoint, lambda client: read_live_keys(client, has_quorum=best.is_healthy))
+
+
+def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
+    """None unless the member serves this user. Without a quorum, its log may have more than it has applied."""
+    for url in cluster.serving(host.client_urls):
+        with suppress(RequestError):
+            return cluster.at(url, read_live_keys)
+    return None
+
+
+def _have_different_hashes(cluster: ClusterClient) -> bool:
+    """A sign of a break among running members: equal logs do not prove equal data."""
+    members = [member for member in cluster.probe_if_up() if member.is_alive and not member.member.isLearner]
+    if len(members) < 2:
+        return False
+    revision, endpoints = min(member.revision for member in members), [member.endpoint for member in members]
+    try:
+        hashes = cluster.at_each(endpoints, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
+    except RequestError:  # a compaction or a missing permission, neither of which is a sign
+        return False
+    compactions = {response.compact_revision for response in hashes}
+    return len({(response.compact_revision, response.hash) for response in hashes}) > len(compactions)
+
+
+def _explain(output: Output, error: Problem | OSError | RequestError) -> str:
+    if isinstance(error, Problem):
+        return output.text.reason(error.id, error.facts).rstrip(".")
+    return reason(error) if isinstance(error, OSError) else str(error)
+
+
+def say_lost_keys(output: Output, loss: KeyLoss) -> None:
+    own_text = "key-loss.doubtful" if loss.may_be_deleted else "key-loss.own"
+    lists = {own_text: loss.own, "key-loss.conflicts": loss.conflicts, "key-loss.deleted": loss.deleted}
+    for text_id, keys in lists.items():
+        if keys.count:
+            output.say(text_id, member=loss.members[0], count=keys.count, prefixes=keys.summary)

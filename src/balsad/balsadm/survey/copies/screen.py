@@ -1,0 +1,119 @@
+"""The screen: whether anything suggests that the current data has not continued a copy. Pure functions.
+
+A sign of a break causes a comparison of all keys, and never decides one. Without a sign, no copy is transferred.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
+from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, have_one_revision_count
+from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.table.copy_order import has_old_data
+
+
+class Sign(Enum):
+    AHEAD = auto()
+    """The copy has a revision or a committed entry that the current data has not reached."""
+    OTHER_WRITE = auto()
+    """A write that both still have differs, or the current log lacks an acknowledged one."""
+    REVISION_JUMP = auto()
+    """The revision has grown by more than the index, as after a restore."""
+    LEFT = auto()
+    """Its server has left the cluster, or all of its voters but one have, as after --force-new-cluster."""
+    REPLACED = auto()
+    """The members got their data after the copy was written; or their data is new, and has no sampled key."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Screening:
+    """What a few pages and the logs show about a copy."""
+
+    position: DataPosition
+    sampled: Sampled = field(default_factory=Sampled)
+    has_other_entries: bool = False
+    """Whether its log has an acknowledged write that the current log lacks."""
+    is_confirmed: bool = False
+    """Whether the current data or its log has the copy's last acknowledged write."""
+
+
+def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
+    if sign := find_contradiction(screening, current.position):
+        return sign
+    if screening.is_confirmed:  # the other signs are circumstantial
+        return None
+    if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
+        return Sign.LEFT
+    # The time of a file that was copied here says nothing about its content.
+    is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
+    return Sign.REPLACED if predates(copy, current) or is_unrecognized else None
+
+
+def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
+    """A sign that cannot occur if `later` has continued the copy."""
+    position = screening.position
+    if position.db_revision > later.revision or position.db_index > max(later.index, later.db_index):
+        return Sign.AHEAD
+    if screening.sampled.match is Match.DIFFERENT or screening.has_other_entries:
+        return Sign.OTHER_WRITE
+    return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
+
+
+def is_earlier_state(screening: Screening, later: DataPosition) -> bool:
+    """Whether nothing suggests that two copies have different histories, so that only the later one is compared."""
+    position = screening.position
+    if position.has_log and later.has_log and compare_logs(position, later) is Match.DIFFERENT:
+        return False
+    return find_contradiction(screening, later) is None and not _has_lost_its_voters(position, later)
+
+
+def predates(copy: DataCopy, current: CurrentData) -> bool:
+    """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
+    return current.origin is not None and int(copy.written_at) <= current.origin.placed_at
+
+
+def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:
+    remaining = position.voters & later.voters
+    return remaining != position.voters and len(remaining) <= 1
+
+
+# ---- logs
+
+
+def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:
+    """The indexes of the acknowledged writes that only its log has. The commit index on a disk lags behind."""
+
+    def is_on_quorum(index: int) -> bool:
+        if any(log.discarded.get(index) == position.checksums[index] for log in logs):
+            return True  # no election has shown that it was not
+        holders = {log.member_id for log in logs if log.checksums.get(index) == position.checksums[index]}
+        return bool(position.voters) and len(holders) >= quorum_of(len(position.voters))
+
+    unapplied = (index for index in position.writes if index > position.db_index)
+    return [index for index in unapplied if index <= position.commit or is_on_quorum(index)]
+
+
+def count_discarded(position: DataPosition, logs: Sequence[DataPosition]) -> int:
+    """The writes that --force-new-cluster has cut from a log, and that no other log has."""
+    return sum(all(log.checksums.get(index) != crc for log in logs) for index, crc in position.discarded.items())
+
+
+def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:
+    """The indexes of its applied writes after the last request that both logs have. A restored log shares none."""
+    shared = [index for index, checksum in position.checksums.items() if current.checksums.get(index) == checksum]
+    fork = max(shared, default=position.db_index)
+    return [index for index in position.writes if fork < index <= position.db_index]
+
+
+def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
+    """Entries that the current log has already dropped cannot be compared."""
+    comparable = [index for index in indexes if current.has_log and index > current.begins]
+    return any(current.checksums.get(index) != position.checksums[index] for index in comparable)
+
+
+def has_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
+    return all(current.checksums.get(index) == position.checksums[index] for index in indexes)

@@ -1,0 +1,84 @@
+"""Records that the operator has declined or merged copies, so that no survey reports them again.
+
+All functions raise Problem, OSError.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S
+from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members, visiting_hosts
+from balsad.balsadm.survey.copies.backups import stored_timelines
+from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
+from balsad.balsadm.survey.copies.current import Current
+from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.copies.packed import open_packed
+from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.data.histories import Match
+from balsad.balsadm.survey.data.sampled_writes import look_up_in_file, sample_of
+from balsad.balsadm.survey.facts import Facts
+from balsad.balsadm.survey.host_evidence import Visit
+from balsad.server.offline.db_file import open_view
+
+_DEPTH: Final = Depth(uses_ssh=True, is_thorough=True, expects_ssh=True)
+
+
+def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
+    """Keep the cluster's data instead of each copy that the survey has reported."""
+    search = CopySearch(sources, facts, visits)
+    search.read_failed_members()
+    _record(search, [copy for copy in facts.copies if copy.is_missed or copy.is_settled])
+
+
+def settle_merged(sources: Sources, db_path: str) -> None:
+    """Settle the copies whose keys are those of this db file, whichever name the operator has used for it."""
+    with open_view(db_path) as view:
+        revision = sample_of(view).revision
+    survey = survey_members(sources, _DEPTH)
+    search = CopySearch(sources, survey.facts, survey.visits)
+    with visiting_hosts(Depth(uses_ssh=True, deadline_s=DISK_WORK_S)), ExitStack() as scratch:
+        search.read_failed_members()
+        search.read_other_copies()
+        if search.packed and (current := Current.find(search)) is not None:
+            open_packed(search, current.data, scratch)
+        merged = [read.copy for read in search.found if _is_in_file(search, read, db_path, revision)]
+        if search.has_backups:
+            with search.skipping("latest"):
+                backups = stored_timelines(sources.backups, search.facts)
+                merged += [backup.copy for backup in backups if backup.copy.revision == revision]
+        if merged:
+            _record(search, merged)
+
+
+def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, revision: int) -> bool:
+    """Whether a db file at this revision was made of the copy, or has continued it."""
+    if read.position.db_revision > revision:
+        return False
+    sampled = look_up_in_file(read.sample, db_path)
+    if sampled.match is Match.DIFFERENT:
+        return False
+    # A directory's log may have a compaction, which has removed the sampled writes from the file.
+    return sampled.has_last_write or revision <= search.with_log(read).position.revision
+
+
+def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
+    if (current := Current.find(search)) is None:
+        raise Problem("no-answer", endpoints=", ".join(search.facts.endpoints))
+    choices, revision, output = current.data.choices, current.data.position.db_revision, search.sources.output
+    marks = tuple(sorted(choices.marks.union(copy.mark for copy in copies if copy.mark)))
+    times = [copy.written_at for copy in copies]
+    if (earlier := read_choice(current.copy.cluster_id, revision)) is not None and earlier.until is not None:
+        times.append(earlier.until)
+    write_choice(current.copy.cluster_id, LocalChoice(at=time.time(), revision=revision, until=max(times), marks=marks))
+    for host in current.hosts:
+        try:
+            write_record(host, SettledRecord(revision=revision, rebuilt_at=choices.rebuilt_at, marks=marks))
+        except Problem as problem:
+            output.note("copy.unrecorded", host=host.place, reason=output.text.reason(problem.id, problem.facts))

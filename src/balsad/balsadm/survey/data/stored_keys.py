@@ -1,0 +1,71 @@
+"""Reads all keys of files on a host, which are transferred for that. All functions raise Problem, OSError."""
+
+from __future__ import annotations
+
+import os
+from typing import NamedTuple
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.key_sets import read_file_keys
+from balsad.balsadm.history.salvage import Salvaged, salvage
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.stored_copies import fetched
+from balsad.server.storage import DataDir
+
+
+class SalvagedKeys(NamedTuple):
+    keys: KeySet
+    result: Salvaged
+
+
+def read_snapshot_keys(ssh: str, path: str) -> KeySet:
+    if not ssh:
+        return read_file_keys(path)
+    with fetched(ssh, path) as local:
+        return read_file_keys(local)
+
+
+def salvage_directory_keys(ssh: str, path: str) -> SalvagedKeys:
+    """What can be read of the db file and the log in a directory that was found."""
+    with fetched(ssh, path) as member:
+        return _salvage_keys(os.path.dirname(member), path)
+
+
+def salvage_member_keys(host: MemberHost) -> SalvagedKeys:
+    """What can be read of a member's db file and its log."""
+    with scratch_dir(os.environ, "restores") as scratch:
+        data_dir = os.path.join(scratch, "copy")
+        HostWork(host, "").fetch_data_dir(data_dir)
+        return _salvage_keys(data_dir, host.name)
+
+
+def read_member_keys(host: MemberHost) -> KeySet:
+    """Like `salvage_member_keys`, but raises Problem if a write cannot be read."""
+    keys, result = salvage_member_keys(host)
+    if result.loss:
+        reason = "; ".join(result.damage[:3]) or "log entries are missing"
+        raise Problem("does-not-restore", code=REFUSED, member=host.name, reason=reason)
+    return keys
+
+
+def read_applied_keys(host: MemberHost) -> KeySet:
+    """The keys of a member's db file alone. Unlike its log, that has no write which a later leader has rejected."""
+    with scratch_dir(os.environ, "restores") as scratch:
+        data_dir = os.path.join(scratch, "copy")
+        HostWork(host, "").fetch_data_dir(data_dir)
+        return read_file_keys(DataDir(data_dir).db)
+
+
+def _salvage_keys(data_dir: str, name: str) -> SalvagedKeys:
+    with scratch_dir(os.environ, "restores") as scratch:
+        path = os.path.join(scratch, "db")
+        try:
+            result = salvage(data_dir, os.path.join(scratch, "work"), path)
+        except Problem as problem:
+            if problem.id == "does-not-restore":
+                problem.facts.update(member=name, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", ""))
+            raise
+        return SalvagedKeys(read_file_keys(path), result)

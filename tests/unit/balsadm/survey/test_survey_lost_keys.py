@@ -1,0 +1,79 @@
+"""How a comparison of keys corrects a plan's statement about lost writes."""
+
+from dataclasses import replace
+
+from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.survey.data.histories import Match
+from balsad.balsadm.survey.data.kept_data import KeptCluster, KeptLog, KeptSnapshot, SnapshotMark
+from balsad.balsadm.survey.data.lost_keys import ComparedKept, describe_loss, groups_to_compare
+from balsad.balsadm.survey.data.lost_writes import LossKind, LostWrites
+from balsad.balsadm.survey.data.positions import DataPosition
+from tests.kit.balsadm.key_histories import History
+
+MEMBER = DataPosition(
+    name="m1", cluster_id=1, term=2, index=60, db_index=60, revision=50, db_revision=50, writes=(60,), checksums={60: 1}
+)
+CLUSTER = KeptCluster(cluster_id=1, index=99, revision=90, samples=Match.SAME)
+
+
+def shared():
+    return History().beat(1).create("/app/", 5)
+
+
+def snapshot(*members, history=Match.UNKNOWN):
+    return KeptSnapshot(SnapshotMark(revision=20), [(member, history) for member in members])
+
+
+def corrected(kept, ours, theirs, *, is_corrupt=False):
+    return ComparedKept(
+        kept, [describe_loss(kept, [MEMBER], compare(ours.keys(), theirs.keys()), is_corrupt=is_corrupt)]
+    )
+
+
+def test_the_loss_of_another_history_does_not_begin_at_the_end_of_the_snapshot():
+    kept = corrected(snapshot(MEMBER), shared().beat(13), shared().create("/orders/", 1).beat(42))
+    lost = LostWrites(keys=tuple(kept.losses))
+
+    assert (kept.lacks(MEMBER).kind, lost.keys[0].own.names) == (LossKind.HISTORY, ("/orders/0",))
+    assert of_plain(LostWrites, to_plain(lost)) == lost
+
+
+def test_logged_writes_that_change_no_key_are_no_loss_until_the_member_accepts_more():
+    later = replace(MEMBER, index=61, revision=51, writes=(60, 61))
+    kept = corrected(snapshot(MEMBER, later), shared(), shared())
+
+    assert (kept.lacks(MEMBER), kept.history(MEMBER)) == (None, Match.SAME)
+    assert kept.lacks(later).last_revision == 51
+
+
+def test_a_member_with_the_log_of_the_source_and_more_keys_loses_them():
+    kept = KeptLog(replace(MEMBER, name="m2", revision=20, db_revision=20), confirmed=frozenset({"m1"}))
+
+    assert groups_to_compare(kept, [MEMBER, kept.source], (), hashes_differ=False) == [[MEMBER]]
+    assert corrected(kept, shared(), shared().create("/orders/", 30)).lacks(MEMBER).kind is LossKind.HISTORY
+
+
+def test_keys_without_a_witness_make_the_loss_unknown():
+    theirs = shared().create("/jobs/", 1)
+    kept = corrected(CLUSTER, theirs.fork().write({b"/jobs/0": None}), theirs)
+
+    assert (kept.lacks(MEMBER), kept.history(MEMBER)) == (None, Match.UNKNOWN)
+
+
+def test_a_garbled_value_of_a_corrupt_member_is_no_write():
+    ours, theirs = shared().create("/k", 1, b"right"), shared().create("/k", 1, b"wrong")
+
+    assert corrected(CLUSTER, ours, theirs, is_corrupt=True).lacks(MEMBER) is None
+
+
+def test_no_keys_are_read_of_a_lost_member_or_of_one_whose_last_write_the_cluster_has():
+    assert not groups_to_compare(KeptCluster(), [DataPosition(name="m1")], (), hashes_differ=False)
+    assert not groups_to_compare(replace(CLUSTER, has_last_write=True), [MEMBER], (), hashes_differ=False)
+    assert groups_to_compare(CLUSTER, [MEMBER], (), hashes_differ=False) == [[MEMBER]]
+
+
+def test_of_the_members_of_one_history_only_the_furthest_is_compared():
+    members = [MEMBER, replace(MEMBER, name="m2", index=61)]
+
+    assert groups_to_compare(snapshot(*members), members, (), hashes_differ=False) == [members[::-1]]
