@@ -2,6 +2,7 @@
 
 import asyncio
 import inspect
+import resource
 import time
 
 TIMEOUT_S = 120.0
@@ -9,6 +10,7 @@ TIMEOUT_S = 120.0
 
 A literal deadline belongs only where it is expected to expire: as a test's subject, or in one attempt of several.
 """
+_PAUSE_MAX_S = 1.0
 
 
 class WaitTimeout(Exception):
@@ -24,6 +26,7 @@ def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, igno
     """
     deadline = time.monotonic() + timeout_s
     while True:
+        cpu_before_s = _cpu_time_s()
         try:
             if value := condition():
                 return value
@@ -31,7 +34,15 @@ def wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.05, igno
             _check_can_wait(condition, what, process, deadline, timeout_s, time.monotonic)
         else:
             _check_can_wait(condition, what, process, deadline, timeout_s, time.monotonic)
-        time.sleep(interval_s)
+        # A condition that runs a whole command would otherwise keep a core from the members that it waits for.
+        cost_s = _cpu_time_s() - cpu_before_s
+        time.sleep(interval_s and max(interval_s, min(3 * cost_s, _PAUSE_MAX_S)))
+
+
+def _cpu_time_s():
+    """The CPU time of this thread and of the child processes that have ended."""
+    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return time.thread_time() + children.ru_utime + children.ru_stime
 
 
 async def async_wait_until(condition, what="", *, timeout_s=TIMEOUT_S, interval_s=0.01, ignoring=(), process=None):

@@ -14,6 +14,8 @@ from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
 SCENARIOS = ("deleted-keys", "lost-member", "full-database", "lost-majority")
+MAKE_DEMO = ("make", "-s", "demo", f"VENV={BIN.parent}", f"--old-file={BIN.parent}/.installed")
+"""Uses the tests' own environment, instead of installing another."""
 
 
 @pytest.mark.slow
@@ -21,7 +23,7 @@ SCENARIOS = ("deleted-keys", "lost-member", "full-database", "lost-majority")
 @pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
 def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, server):
     command = (
-        ["make", "-s", "demo"] if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
+        MAKE_DEMO if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
     )
     with running_demo(tmp_path, *command) as demo:
         settings = demo.run("etcdctl get --prefix /app/config/")

@@ -92,8 +92,8 @@ def test_an_endpoint_of_another_cluster_is_reported(tmp_path: Path, monkeypatch:
     for name in ("a", "b"):
         (tmp_path / name).mkdir()
     with (
-        operated(tmp_path / "a", "balsad", monkeypatch) as first,
-        operated(tmp_path / "b", "balsad", monkeypatch) as second,
+        operated(tmp_path / "a", "3.7", monkeypatch) as first,
+        operated(tmp_path / "b", "3.7", monkeypatch) as second,
     ):
         urls = [first[0].client_url, second[0].client_url]
         config = tmp_path / "both.toml"
