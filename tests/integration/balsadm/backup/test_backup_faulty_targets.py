@@ -7,17 +7,23 @@ import shlex
 import shutil
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.targets import directory
+from balsad.balsadm.backup.damage import DamageRecords
+from balsad.balsadm.backup.protection.sheet import recovery_sheet
+from balsad.balsadm.backup.targets import directory, open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.backup.timelines.health import best_health
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.guard.claims import Claim, ClaimStore
 from balsad.testing import Member
+from tests.kit.balsadm.backup_places import PLACES
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.following import QUICK, archiving, keys_of
 from tests.kit.balsadm.guard_process import guard_context
@@ -122,6 +128,18 @@ def test_every_reader_finds_what_only_the_second_target_has(site: Site) -> None:
     name = site.back_up(site.second).name
     assert site.restored(name) == (b"live", site.second)
     assert run("backup", "verify", name).code == run("backup", "show", name).code == 0
+
+
+def test_the_health_report_and_the_recovery_sheet_lead_to_the_newer_target(site: Site) -> None:
+    revision, context = site.archive("newer", site.second), guard_context()
+    with closing(context.session):
+        assert best_health(context.backups, 0).latest_revision == revision
+        sheet = recovery_sheet(context.text, context.session.connection.cluster, [Membership()])
+    sheet.apply()
+    commands = [line for line in Path(sheet.path).read_text().splitlines() if line.startswith("    balsadm backup")]
+    listings = [run(*shlex.split(command)[1:]).json["result"] for command in commands]
+
+    assert [listing["timelines"][0]["reached"] for listing in listings] == [revision - 1, revision]
 
 
 @pytest.mark.parametrize("pattern", [SEGMENT, PART, MANIFEST])
@@ -231,6 +249,15 @@ def test_retention_keeps_the_backup_that_follows_unknown_damage(site: Site, patt
 
     assert [run("backup", "prune", "--keep-daily=1").code for _ in range(2)] == [1, 0]
     assert site.restored("--at", wanted) == (b"wanted", site.first)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", PLACES)
+def test_each_kind_of_target_stores_a_record_of_damage(kind: str, tmp_path: Path) -> None:
+    with PLACES[kind](tmp_path) as (url, settings):
+        target = open_target(url, settings, {})
+        DamageRecords(target).add("a/b")
+        assert [item.name for item in target.list("damage/")] == ["damage/a=b"]
 
 
 # ---- a lost mount

@@ -119,6 +119,17 @@ def test_a_summary_keeps_a_gap(bucket, month):
 
 
 @pytest.mark.long
+def test_a_summary_does_not_hide_a_damaged_segment(bucket, month):
+    save_summary(bucket, "c", read(bucket, WINDOW)[1].current.segments)
+    name = next(name for name in bucket.files if name.startswith(f"changes/c/{month[1] - 900:019}-"))
+    Archive(bucket).damage.add(name)
+
+    _, history, health = read(bucket, WINDOW)
+
+    assert (history.damaged_files, health.latest_refusal.id) == ([name], "loss-segment")
+
+
+@pytest.mark.long
 def test_a_long_segment_that_begins_before_the_skipped_part_ends_is_found(bucket, month):
     first, last = month[1] - 20_000, month[1] - 1
     for name in [name for name in bucket.files if f"changes/c/{first:019}" < name < f"changes/c/{last + 1:019}"]:
