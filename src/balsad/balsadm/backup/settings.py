@@ -161,7 +161,10 @@ class BackupSettings:
     def target(self, *, patient: bool = True) -> Target:
         """The configured target, or a directory of this machine."""
         url = self.text("target") or state_dir(os.environ, "backups", self.session.connection.name or "default")
-        target = open_target(url, self.access_to(url, self.table), os.environ, patient=patient)
+        return self.with_mount_check(open_target(url, self.access_to(url, self.table), os.environ, patient=patient))
+
+    def with_mount_check(self, target: Target) -> Target:
+        """Make a directory refuse to serve as the target once it has lost the backups that this machine saw there."""
         if isinstance(target, MountedTarget):
             target.was_used = partial(self._was_used, target.url)
         return target

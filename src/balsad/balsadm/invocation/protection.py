@@ -88,8 +88,8 @@ def install_guard(
     publications: Sequence[Publication],
 ) -> list[Observed]:
     output, host = context.output, socket.gethostname()
-    for policy in policies:
-        target = policy.target()
+    for policy, state in zip(policies, draft.stored, strict=True):
+        target = policy.with_mount_check(state.archive.target)  # The policy's secret files do not exist yet.
         target.check(is_new=policy.spool(target.url).is_new)
         report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
     if draft.key is not None:
