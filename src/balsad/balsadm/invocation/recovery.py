@@ -23,7 +23,6 @@ from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane import check_control_plane
 from balsad.balsadm.doctor.health import Report, examine
-from balsad.balsadm.hosts.stored_copies import fetched
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.invocation.privileges import require_root
@@ -34,7 +33,7 @@ from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.settling import settle_declined
 from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.situations import situations
-from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, RestoreCopy, StartMembers
+from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
@@ -204,10 +203,6 @@ class Recovery:
                 self._start(report, situation)
             case KeepCurrent():
                 self._keep_current(report)
-            case RestoreCopy() if action.ssh:
-                self.output.note("recover.fetches", path=action.source, host=action.ssh)
-                with fetched(action.ssh, action.source) as path:
-                    self._operate(report, situation, replace(action, source=path, ssh=""))
             case Operate():
                 self._operate(report, situation, action)
 

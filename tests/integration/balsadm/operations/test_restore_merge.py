@@ -83,6 +83,7 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
         }
         definition, secret, namespace = (after[key].mod_revision for key in OBJECTS)
         assert definition < secret < namespace
+        assert balsadm("recover").code == 0
 
         cluster.begin_anew()
 
@@ -116,3 +117,4 @@ def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):
         require_usable("m3", 1)
 
         assert balsadm("diff", "--from", "m4").code == 2
+        assert balsadm("restore", directory, "--dry-run", "-w", "json").json["result"]["lost_writes"]["state"] == "some"

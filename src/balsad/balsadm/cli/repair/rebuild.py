@@ -14,7 +14,6 @@ from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal, new_stamp
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
 from balsad.balsadm.cli.repair.damaged_data import salvage_member
@@ -162,8 +161,6 @@ def _export_command(context: Context, origin: RestoreOrigin) -> str:
     if origin.is_member:
         return ""
     point = [origin.backup, f"--at={origin.revision}"] if origin.backup and context.flag("at") else [source]
-    if is_scratch_file(source):  # `recover` has fetched it from another host
-        point = ["SNAPSHOT"]
     flags = context.given("target", "target-option", "identity", "timeline")
     return context.session.for_this_cluster(
         command_line("balsadm", "restore", *point, *flags, "--to-file", SNAPSHOT_PATH)

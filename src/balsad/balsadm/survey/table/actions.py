@@ -177,4 +177,5 @@ class RestoreCopy(Rebuild):
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        return ("restore", self.source, *option("timeline", self.timeline), *self._hosts)
+        name = f"{self.ssh}:{self.source}" if self.ssh else self.source
+        return ("restore", name, *option("timeline", self.timeline), *self._hosts)
