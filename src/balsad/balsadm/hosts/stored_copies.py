@@ -80,8 +80,6 @@ class Skipped(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class HostListing:
-    began_at: float = 0.0
-    """When the member's log was created; 0 if the file system does not record that."""
     directories: tuple[StoredFile, ...] = ()
     """Those that contain `snap/db`, other than the member's own. As in `snapshots`, the newest trusted one is first."""
     snapshots: tuple[StoredFile, ...] = ()
@@ -90,8 +88,6 @@ class HostListing:
     """Whether a unit of balsadm's guard or scheduled backup is enabled."""
     moved: tuple[StoredFile, ...] = ()
     """What may be data that a repair has moved aside, with the time of that move. It may be empty."""
-    is_restored: bool = False
-    """Whether the member's data still shows that it was made from a snapshot."""
     skipped: tuple[Skipped, ...] = ()
     former_peers: tuple[tuple[str, str], ...] = ()
     """The name and a peer URL of each member that the raft snapshots or the first log entries name."""
@@ -122,10 +118,8 @@ def list_copies(host: MemberHost) -> HostListing:
     examined = _examine(host, 2 * _PLACE_S, selected) if selected else HostListing()
     return replace(
         examined,
-        began_at=began_at,
         has_backup_job=bool(listed["job"]),
         moved=tuple(_files(listed["moved"])),
-        is_restored=bool(listed["restored"]),
         skipped=_abridged([*skipped, *examined.skipped]),
         former_peers=_peers(record.path for record in listed["member"]),
     )

@@ -139,8 +139,6 @@ search_matches() {
 own_data() {
     stat -L -c 'began %W 0 %n' "$wal_dir"
     stat -L -c 'own %Y 0 /' "$wal_dir"/*.wal "$data_dir"/member/snap/*.snap | sort | head -n 1
-    # The first election begins term 2, so only a restore writes a raft snapshot of term 1.
-    stat -c 'restored %Y 0 /' "$data_dir"/member/snap/0000000000000001-*.snap
     stat -c 'moved %Z 0 %n' "$data_dir"/member.[0-9]*_* | line_by_line
     stat -L -c 'job %Y 0 /' /etc/systemd/system/*.wants/balsad-guard* /etc/systemd/system/*.wants/balsad-backup*
     # A db file or its directory that was renamed in place. A defragmentation writes db.tmp.
