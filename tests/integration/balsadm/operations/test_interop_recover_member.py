@@ -74,7 +74,7 @@ def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
 
         assert {len(report["result"]["members"]) for report in reports} == {3}
         assert {report["result"]["may_fail"] for report in reports} == {0}
-        assert reports[0]["findings"][0]["remedy"] == "balsadm recover member m1"
+        assert reports[0]["findings"][0]["remedy"] == "balsadm recover"  # status has not compared the keys
         assert (saved.code, done.code) == (3, 0), saved.out + done.error + cluster.logs()
         assert len(cluster.hashes()) == 1
 
