@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
 from balsad.balsadm.backup.targets import Item
 from balsad.balsadm.base.problem import Problem
@@ -41,9 +41,6 @@ class SharedTarget:
         self._ask()
         for name in names:
             self.files.pop(name, None)
-
-    def require_mounted(self, paths: Iterable[str]) -> None:
-        """A bucket has no mount point."""
 
     def check(self, *, is_new: bool = False) -> None:
         self._ask()

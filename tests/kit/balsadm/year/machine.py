@@ -15,7 +15,7 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import fields, replace
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -79,6 +79,9 @@ class Bucket(DirectoryTarget):
 
     def check(self, **_: bool) -> None:
         self.list("claims/")
+
+    def require_mounted(self, paths: Iterable[str]) -> None:
+        """A bucket has no mount point."""
 
 
 def _run_in_process(command: Sequence[str], **_: object) -> Any:
