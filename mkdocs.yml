@@ -42,7 +42,6 @@ nav:
   - Repair:
       - guides/recover.md
       - guides/error-messages.md
-      - guides/server-problems.md
       - guides/pods.md
       - guides/slow-cluster.md
       - guides/database-space.md
@@ -64,7 +63,6 @@ nav:
       - reference/health.md
       - reference/operations.md
       - reference/hosts.md
-      - reference/jobs.md
       - reference/backups.md
       - reference/restore.md
       - reference/guard-actions.md
