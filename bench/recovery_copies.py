@@ -31,7 +31,7 @@ def measure_copies(site: Site, balsadm: Sequence[str], gib: float) -> None:
     key_count, snapshot = int(gib * _KEYS_PER_GIB), site.directory / "snapshot.db"
     environment = {"PATH": os.environ["PATH"], "HOME": str(work), "BALSAD_STATE_DIR": str(work / "state")}
     restore = (
-        f"etcdutl snapshot restore /srv/kept/first --data-dir {DATA_DIR} --name {host.name}"
+        f"/usr/local/bin/etcdutl snapshot restore /srv/kept/first --data-dir {DATA_DIR} --name {host.name}"
         f" --initial-cluster {host.name}={peer_url} --initial-advertise-peer-urls {peer_url} && systemctl start etcd"
     )
 
