@@ -61,6 +61,13 @@ def test_keys_without_a_witness_make_the_loss_unknown():
     assert (kept.lacks(MEMBER), kept.history(MEMBER)) == (None, Match.UNKNOWN)
 
 
+def test_the_newest_key_of_a_snapshot_returns_if_the_member_has_deleted_it():
+    ours = shared().create("/jobs/", 1)
+    kept = corrected(snapshot(MEMBER), ours, ours.fork().write({b"/jobs/0": None}))
+
+    assert kept.losses[0].deleted.names == ("/jobs/0",)
+
+
 def test_a_garbled_value_of_a_corrupt_member_is_no_write():
     ours, theirs = shared().create("/k", 1, b"right"), shared().create("/k", 1, b"wrong")
 

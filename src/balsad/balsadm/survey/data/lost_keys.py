@@ -60,12 +60,15 @@ def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Compari
     """`is_corrupt`: the member runs with the log of the kept data, so a key that it lacks or garbles is no write."""
     theirs, is_expected = comparison.theirs, _loses_keys(kept, group[0])
     has_writes = not theirs.is_continued and (is_expected or bool(theirs.own or theirs.further) or not is_corrupt)
+    deleted = theirs.deleted
+    if comparison.ours.is_continued and kept.history(group[0]) is not Match.DIFFERENT:
+        deleted = sorted([*deleted, *comparison.ours.own])  # the member once had all of the kept keys
     return KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
         own=_list_keys(theirs.own),
         conflicts=_list_keys(comparison.conflicts if has_writes else ()),
-        deleted=_list_keys(theirs.deleted if has_writes else ()),
+        deleted=_list_keys(deleted if has_writes else ()),
         is_other_history=has_writes and (comparison.is_forked or not is_expected),
         is_continued=theirs.is_continued,
         can_be_merged=comparison.common is not None and len(theirs.own) > len(theirs.leased),
