@@ -60,6 +60,8 @@ def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Compari
     """`is_corrupt`: the member runs with the log of the kept data, so a key that it lacks or garbles is no write."""
     theirs, is_expected = comparison.theirs, _loses_keys(kept, group[0])
     has_writes = not theirs.is_continued and (is_expected or bool(theirs.own or theirs.further) or not is_corrupt)
+    # If two histories have only rewritten the same keys, the longer one can look like a continuation of the other.
+    has_conflicts = has_writes or _is_proven(kept.lacks(group[0]))
     deleted = theirs.deleted
     if comparison.ours.is_continued and kept.history(group[0]) is not Match.DIFFERENT:
         deleted = sorted([*deleted, *comparison.ours.own])  # the member once had all of the kept keys
@@ -67,12 +69,17 @@ def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Compari
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
         own=_list_keys(theirs.own),
-        conflicts=_list_keys(comparison.conflicts if has_writes else ()),
+        conflicts=_list_keys(comparison.conflicts if has_conflicts else ()),
         deleted=_list_keys(deleted if has_writes else ()),
         is_other_history=has_writes and (comparison.is_forked or not is_expected),
         is_continued=theirs.is_continued,
         can_be_merged=comparison.common is not None and len(theirs.own) > len(theirs.leased),
     )
+
+
+def _is_proven(loss: Loss | None) -> bool:
+    """Whether the logs or the samples show the loss, so that the keys need no witness."""
+    return loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)
 
 
 def _list_keys(keys: Sequence[bytes]) -> KeyList:
@@ -104,7 +111,7 @@ class ComparedKept(Kept):
 
     def lacks(self, position: DataPosition) -> Loss | None:
         keys, loss = self._loss_of(position), self.kept.lacks(position)
-        if keys is None or (loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)):
+        if keys is None or _is_proven(loss):
             return loss
         if keys.is_other_history:
             return whole_history(position)
