@@ -144,6 +144,16 @@ def test_keys_outrank_heartbeats_and_bumps_unless_they_are_settled_or_untrusted(
     assert ranked(reversed(order)) == order
 
 
+def test_a_larger_leftover_ranks_below_recent_data_but_above_an_emptied_cluster():
+    ours = History().create("/new/", 2)
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", relation=Relation.CURRENT)
+    recent = replace(related(FORMER, History().create("/app/", 5), ours), relation=Relation.PREDECESSOR)
+    old = replace(related(FORMER, History().create("/retired/", 9), ours), is_leftover=True)
+    order = [recent, replace(old, relation=Relation.PREDECESSOR), current, replace(old, relation=Relation.DIVERGED)]
+
+    assert ranked(reversed(order)) == order
+
+
 def test_a_leftover_is_settled_only_if_it_and_the_clusters_data_are_known_to_be_old():
     assert is_outdated(file(201), ESTABLISHED)
     assert not is_outdated(file(201), YOUNG)

@@ -36,7 +36,7 @@ from balsad.balsadm.survey.evidence import Rival
 from balsad.balsadm.survey.facts import Facts
 from balsad.balsadm.survey.host_evidence import Visit
 from balsad.balsadm.survey.table.case import names_of
-from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_outdated, ranked
+from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_leftover, is_outdated, ranked
 from balsad.balsadm.survey.table.sources import needs_new_cluster
 
 
@@ -199,6 +199,9 @@ class _Comparer:
         unstarted = (member for member in self.search.facts.members if member.health is Health.UNSTARTED)
         return any(member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted)
 
+    def _is_leftover(self, copy: DataCopy) -> bool:
+        return is_leftover(copy, self.current.data.now)
+
     def _is_settled(self, copy: DataCopy) -> bool:
         """A new cluster should get an old copy that is ahead of what is left, so only a comparison settles that."""
         data = self.current.data
@@ -230,7 +233,7 @@ class _Comparer:
             copy = replace(read.copy, relation=Relation.UNKNOWN, is_settled=True)
         elif (later := self._later_state(read)) is not None:
             copy = replace(read.copy, continued_by=later.name, comparison=later.comparison)
-            return replace(copy, relation=later.relation, is_settled=later.is_settled)
+            return replace(copy, relation=later.relation, is_settled=later.is_settled, is_leftover=later.is_leftover)
         else:
             self.search.sources.output.status("copy.compares", name=read.copy.name)
             keys = self.search.or_unknown(lambda: reading.read_keys(read))
@@ -244,6 +247,8 @@ class _Comparer:
         for later in self._furthest:
             if read.copy.is_server and not later.copy.is_server:
                 continue
+            if self._is_leftover(later.copy) and not self._is_leftover(read.copy):
+                continue  # after a compaction, no sample may show that it is of an earlier installation
             with self.search.skipping(later.copy.name):
                 sampled = look_up_on_host(read.sample, later.host, later.db_path)
                 if screen.is_earlier_state(Screening(position=read.position, sampled=sampled), later.position):
@@ -283,7 +288,7 @@ class _Comparer:
         if isinstance(self.current.keys, Unknown):
             return replace(copy, unknown=self.current.keys, relation=Relation.UNKNOWN)
         comparison = compare(self.current.keys, keys)
-        copy = replace(copy, comparison=comparison)
+        copy = replace(copy, comparison=comparison, is_leftover=self._is_leftover(copy))
         hosts = [read.host for read in self.search.found if read.copy.name == copy.name and copy.is_server]
         relation = relate(copy, screening, self.current.data, self.search.origin_of(hosts[0]) if hosts else None)
         if comparison.common is None and self._is_forgotten(screening):

@@ -65,6 +65,8 @@ class DataCopy:
     """The later copy of its history, whose relation and comparison these are."""
     is_settled: bool = False
     """Whether other data was chosen, or it is too old to matter. It then blocks nothing."""
+    is_leftover: bool = False
+    """Whether it is a file whose last write is over a week old."""
     mark: str = ""
     """What identifies it in the record of a choice."""
     is_trusted: bool = True

@@ -21,13 +21,15 @@ def has_old_data(current: CurrentData) -> bool:
     return current.origin is not None and is_old(current.origin.created_at, current.now)
 
 
+def is_leftover(copy: DataCopy, now: float) -> bool:
+    if copy.kind is CopyKind.MEMBER or copy.is_running:
+        return False
+    return bool(copy.written_at) and is_old(copy.written_at, now)
+
+
 def is_outdated(copy: DataCopy, current: CurrentData) -> bool:
     """The rule about age: the copy's last write and the members' data, if any is left, are both over a week old."""
-    if copy.kind is CopyKind.MEMBER or copy.is_running:  # it is no leftover
-        return False
-    if not copy.written_at or not is_old(copy.written_at, current.now):
-        return False
-    return has_old_data(current) or not current.is_member
+    return is_leftover(copy, current.now) and (has_old_data(current) or not current.is_member)
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
@@ -42,7 +44,10 @@ def is_declined(copy: DataCopy, current: CurrentData) -> bool:
 
 
 def ranked(copies: Iterable[DataCopy]) -> list[DataCopy]:
-    """The best first. Keys order different histories, and the revision orders the copies of one."""
+    """The best first. Keys order different histories, and the revision orders the copies of one.
+
+    An outage can replace the members' data, so that no leftover is outdated. Recent data still comes before it.
+    """
 
     def order(copy: DataCopy) -> tuple[int, ...]:
         is_other_history = copy.comparison is not None and copy.comparison.is_forked
@@ -50,6 +55,7 @@ def ranked(copies: Iterable[DataCopy]) -> list[DataCopy]:
             copy.is_settled,
             not copy.is_trusted,
             _GENERATIONS.get(copy.relation, 0),
+            copy.is_leftover and copy.relation in (Relation.PREDECESSOR, Relation.DIVERGED),
             -_gain(copy),
             is_other_history or copy.relation is Relation.DIVERGED,  # in a tie, the current data stays
             bool(copy.continued_by),
