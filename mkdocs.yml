@@ -85,6 +85,5 @@ nav:
       - internals/data-files.md
       - internals/backup-format.md
       - internals/backup-model-test.md
-      - internals/random-operator.md
       - internals/guard.md
       - internals/releasing.md

@@ -45,7 +45,7 @@ class Stage:
         self.operator = RandomOperator(site, Random(0))
         self.oracle = self.operator.oracle
         self.operator.await_health()
-        self._botched = BotchedRepair(self.operator)
+        self._botched = BotchedRepair(self.operator, Random(0))
         self.hosts = self._botched.hosts = [site.hosts[name] for name in self.oracle.names()]
         path = Path(site.workstation.directory, "clusters.toml")
         for spare in site.hosts.keys() - set(self.oracle.names()):

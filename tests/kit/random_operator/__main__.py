@@ -15,6 +15,7 @@ from pathlib import Path
 from random import Random
 
 from tests.kit.random_operator.botched import BotchedRepair
+from tests.kit.random_operator.clients import SHORT_LOG
 from tests.kit.random_operator.command import preload
 from tests.kit.random_operator.operator import RandomOperator
 from tests.kit.random_operator.planted import PLANTED
@@ -22,23 +23,26 @@ from tests.kit.random_operator.real_hosts import real_site
 from tests.kit.random_operator.thread_hosts import prepare_sandbox, thread_site
 
 SITES = {"threads": thread_site, "real": real_site}
+SETTINGS = {"": SHORT_LOG, "botched": {**SHORT_LOG, "quota-backend-bytes": 64 << 20}}
+"""Of the members, by variant."""
 TASK_COUNT = 2
 
 
 def play(kind, seed, directory, variant):
     """Returns the violation, or an empty string."""
     random, violation, began = Random(seed), "", time.time()
+    load = Random(f"load {seed}")
     directory.mkdir()
     try:
-        with SITES[kind](directory, random) as site:
+        with SITES[kind](directory, random, settings=SETTINGS.get(variant, {})) as site:
             if planted := PLANTED.get(variant):
                 RandomOperator(site, random, variant).play_planted(planted.task, planted.fault)
             elif variant == "botched":
-                BotchedRepair(RandomOperator(site, random)).play(is_newcomer=seed % 2 == 0)
+                BotchedRepair(RandomOperator(site, random), load).play(is_newcomer=seed % 2 == 0)
             elif variant == "tasks":
                 RandomOperator(site, random).play(TASK_COUNT)
             else:
-                operator = RandomOperator(site, random, variation=Random(f"variation {seed}"))
+                operator = RandomOperator(site, random, variation=Random(f"variation {seed}"), load=load)
                 operator.play(TASK_COUNT, is_newcomer=seed % 3 == 0)
     except Exception as error:
         violation = repr(error)

@@ -1,12 +1,10 @@
 """A seed in which the operator has already tried: outage -> up to two fixes by hand -> more writes -> `recover`.
 
-There may be several histories, so the ledger does not apply. Each write has a key of its own instead, and a copy of the
-data is the set of acknowledged keys that a member returns, or that the bytes of its files contain.
+There may be several histories, so the ledger does not apply. Each copy of the data has a state of histories.py instead:
+that of the last request that a member returns, or that the bytes of its files contain.
 """
 
-import base64
-import itertools
-import re
+import os
 import shlex
 import time
 from contextlib import suppress
@@ -14,31 +12,58 @@ from dataclasses import replace
 from pathlib import Path
 
 from balsad.server.env.real import real_env
-from balsad.server.storage import StorageError, WalSnapshot
-from balsad.server.storage.wal import read_log
-from tests.kit.random_operator import advice
-from tests.kit.random_operator.ledger import NO_LOSS
-from tests.kit.random_operator.manual_fixes import FIXES
+from balsad.server.storage import StorageError
+from balsad.server.storage.wal import read_log, valid_snapshot_entries
+from tests.kit.random_operator import advice, file_times
+from tests.kit.random_operator.clients import PREFIX, Clients, numbers_in
+from tests.kit.random_operator.histories import EMPTY, State, check_merge, check_overwrite, check_stated_keys, summarize
+from tests.kit.random_operator.manual_fixes import FIXES, member_dir
 from tests.kit.random_operator.operator import DeadEndError
 from tests.kit.random_operator.oracle import RequestFailed, encode
-from tests.kit.random_operator.statements import claims_in
+from tests.kit.random_operator.statements import admits_unknown_keys, stated_keys
 
 COMMANDS_MAX = 7
+"""Without the merges."""
 RECOVER = "balsadm recover"
-_PREFIX = "app/order/"
-_KEY = re.compile(rb"app/order/(\d+);")
+_HEARTBEAT_BYTES = 4000
+"""They soon fill a WAL segment of a thread host."""
+_LEFTOVER, _LEFTOVER_AGE_S = "/srv/backup/etcd-snapshot.db", 200 * 86400
 _CRON_SNAPSHOT = "/srv/snapshots/nightly.db"
 _ELECTION_S = 10
 
 
+def _numbers_at(path):
+    """The requests in a db file or a member's directory."""
+    numbers = set()
+    for file in (path, path / "snap/db", *path.glob("wal/*.wal")):
+        with suppress(FileNotFoundError, IsADirectoryError, NotADirectoryError):
+            numbers |= numbers_in(file.read_bytes())
+    return numbers
+
+
+def _superseded(path):
+    """The requests that a member's directory has only in WAL records which later ones have replaced."""
+    disk, wal = real_env().disk, str(path / "wal")
+    try:
+        entries = read_log(disk, wal, valid_snapshot_entries(disk, wal)[-1]).entries
+    except (StorageError, IndexError):
+        return set()
+    valid = _numbers_at(path / "snap/db").union(*(numbers_in(entry.data) for entry in entries))
+    return {number for number in _numbers_at(path) if number > max(valid, default=0)}
+
+
 class BotchedRepair:
-    def __init__(self, operator):
+    def __init__(self, operator, load):
+        """`load` is the source of choices for the clients and the file times."""
         self.operator, self.oracle, self.random = operator, operator.oracle, operator.random
         self.hosts = []
         self.snapshot = Path(operator.workstation.directory, "snapshot.db")
-        self.kept_paths = []
-        """The snapshots on the hosts, and the directories that were moved aside."""
-        self._acknowledged, self._backed_up, self._numbers = set(), set(), itertools.count(1)
+        self.kept_paths = {}
+        """The snapshots on the hosts, and the directories that were moved aside, by HOST:PATH."""
+        self._load, self._clients = load, Clients(self.oracle, load, _HEARTBEAT_BYTES)
+        self._backed_up = self._original = EMPTY
+        self._announced = set()
+        """The keys that a plan has named as lost, or that a copy has which the operator has seen and declined."""
 
     def play(self, *, is_newcomer):
         operator, random = self.operator, self.random
@@ -48,6 +73,10 @@ class BotchedRepair:
         path = Path(operator.workstation.directory, "clusters.toml")
         for spare in operator.hosts.keys() - operator.used:  # balsadm would rightly miss them
             path.write_text(path.read_text().replace(f'[clusters.prod.hosts.{spare}]\nssh = "{spare}"\n', ""))
+        if operator.workstation.has_thread_hosts:
+            self._choose_past()
+        self._clients.populate(self.hosts[0].address)
+        self._original = self._clients.read(self.hosts[0].address)
         self._write(5)
         self._save_snapshot(from_cron=random.random() < 0.6)
         self._write(5)
@@ -72,22 +101,42 @@ class BotchedRepair:
         while len(serving) < len(self.hosts) and time.monotonic() < deadline:
             for address in set(self.oracle.addresses()) - serving:
                 with suppress(RequestFailed):
-                    self.oracle.call(address, "kv/range", 2, key=encode(_PREFIX))
+                    self.oracle.call(address, "kv/range", 2, key=encode(PREFIX))
                     serving.add(address)
             time.sleep(1)
         return sorted(serving)
 
+    def _choose_past(self):
+        past = self._load.choice(["plain", "plain", "no birth times", "reinstalled months ago"])
+        print(f"== the hosts: {past}")
+        if past == "no birth times":
+            file_times.hide_birth_times(self.operator.workstation)
+        elif past == "reinstalled months ago":
+            self._leave_earlier_installation()
+
+    def _leave_earlier_installation(self):
+        """Its snapshot has the same members, more keys than the cluster will have, and often more revisions."""
+        host = self._load.choice(self.hosts)
+        self._clients.populate(self.hosts[0].address, ["retired"] * 8, heartbeats=120)
+        host.path(_LEFTOVER).parent.mkdir()
+        host.path(_LEFTOVER).write_bytes(self.oracle.snapshot())
+        os.utime(host.path(_LEFTOVER), (time.time() - _LEFTOVER_AGE_S - 3600,) * 2)
+        for host in self.hosts:
+            host.erase_data()
+        for host in self.hosts:
+            host.start()
+        self.oracle.forget_cluster()
+        self.operator.await_health()
+        file_times.backdate_births(self.operator.workstation, _LEFTOVER_AGE_S)
+
     def _write(self, count):
-        """Clients use every member that serves, whichever cluster it is in."""
-        addresses = self.serving()
-        for address in itertools.islice(itertools.cycle(addresses), count):
-            number = next(self._numbers)
+        """Each cluster that serves has clients. One gets `count` changes, and any other may get fewer."""
+        addresses, first_number = self.serving(), len(self._clients.states)
+        for address in self._load.sample(addresses, len(addresses)):
             with suppress(RequestFailed):
-                self.oracle.call(address, "kv/put", 3, key=encode(f"{_PREFIX}{number};"), value=encode("x"))
-                self._acknowledged.add(number)
-        for address in addresses:
-            with suppress(RequestFailed):
-                self._served(address)
+                if all(value.number < first_number for value in self._clients.read(address).rows.values()):
+                    self._clients.work(address, count)
+                    count = self._load.randint(0, count)
 
     def _save_snapshot(self, *, from_cron):
         self.snapshot.write_bytes(self.oracle.snapshot())
@@ -96,7 +145,7 @@ class BotchedRepair:
             host.path(_CRON_SNAPSHOT).parent.mkdir()
             host.path(_CRON_SNAPSHOT).write_bytes(self.snapshot.read_bytes())
             host.write("/etc/cron.d/etcd", f"0 3 * * * root etcdctl snapshot save {_CRON_SNAPSHOT}\n")
-            self.kept_paths.append(host.path(_CRON_SNAPSHOT))
+            self.kept_paths[f"{host.name}:{_CRON_SNAPSHOT}"] = host.path(_CRON_SNAPSHOT)
 
     def _cause_outage(self, *, has_backups):
         """One member may be behind. Some or all of the others crash, and may lose their data."""
@@ -120,47 +169,39 @@ class BotchedRepair:
             path.write_text(f'{path.read_text()}[clusters.prod.backup]\ntarget = "{path.with_name("target")}"\n')
         result = self._balsadm(["backup", "run"])
         assert result.code == 0, result.log
-        self._backed_up = set(self._acknowledged)
+        self._backed_up = self._clients.state_with(self._clients.acknowledged)
 
     def _act_as_guard(self):
         """The command of its `member` action, as if the cluster had changed after its preflight checks."""
         stopped = [host for host in self.hosts if not host.process()]
         if stopped and (serving := self.serving()):
             host = stopped[0]
-            own = self._stored(host.path(f"{host.data_dir}/member"))
+            own = self._stored(member_dir(host))
             unattended = (("BALSAD_UNATTENDED", "1"),)
             if self._balsadm(["recover", "member", host.name, "--yes"], environment=unattended).code == 0:
-                lost = own.difference(*map(self._served, serving))
-                assert not lost, f"the guard has replaced {host.name}, the only member with {sorted(lost)}"
+                lost = set.intersection(*(own.lost_keys(self._clients.read(address)) for address in serving))
+                assert not lost, f"the guard has replaced {host.name}, the only member with {summarize(lost)}"
 
     # ---- the copies
 
-    def _served(self, address, **options):
-        bounds = {"key": encode(_PREFIX), "range_end": encode(f"{_PREFIX}~")}
-        rows = self.oracle.call(address, "kv/range", 3, **bounds, **options).get("kvs", ())
-        return self._acknowledged & {int(_KEY.match(base64.b64decode(row["key"]))[1]) for row in rows}
-
     def _stored(self, path):
-        files = [file for file in (path, path / "snap/db", *path.glob("wal/*.wal")) if file.is_file()]
-        return self._acknowledged & {int(number) for file in files for number in _KEY.findall(file.read_bytes())}
+        return self._clients.state_with(_numbers_at(path) - (_superseded(path) if path.is_dir() else set()))
 
-    def _superseded(self, path):
-        """The writes that a data directory has only in WAL records which later ones have replaced."""
-        try:
-            entries = read_log(real_env().disk, str(path / "wal"), WalSnapshot()).entries
-        except StorageError:
-            return set()
-        logged = {int(number) for entry in entries for number in _KEY.findall(entry.data)}
-        return self._stored(path) - self._stored(path / "snap/db") - logged
-
-    def _copies(self):
-        copies = {"the backup": self._backed_up, **{str(path): self._stored(path) for path in self.kept_paths}}
+    def _members(self):
+        """The state of each host's data."""
+        states = {}
         for host in self.hosts:
             try:
-                copies[host.name] = self._served(host.address)
+                states[host.name] = self._clients.read(host.address)
             except RequestFailed:
-                copies[host.name] = self._stored(host.path(f"{host.data_dir}/member"))
-        return copies
+                states[host.name] = self._stored(member_dir(host))
+        return states
+
+    def _cut_writes(self):
+        """For each log from which --force-new-cluster has cut acknowledged requests: their numbers."""
+        paths = {host.name: member_dir(host) for host in self.hosts} | self.kept_paths
+        cut = {name: _superseded(path) & self._clients.acknowledged for name, path in paths.items() if path.is_dir()}
+        return {name: numbers for name, numbers in cut.items() if numbers}
 
     # ---- with balsadm
 
@@ -169,40 +210,95 @@ class BotchedRepair:
         return operator.invoke(replace(operator.workstation, **changes), arguments, operator.control_member)
 
     def _recover(self):
-        """The operator takes the first advice that applies, until `recover` exits with 0."""
-        copies, done, todo, has_chosen, result = self._copies(), [], [RECOVER], False, None
-        paths = {host.name: host.path(f"{host.data_dir}/member") for host in self.hosts}
-        paths |= {str(path): path for path in self.kept_paths if path.is_dir()}
-        superseded = {name: self._superseded(path) for name, path in paths.items()}
+        """The operator takes the first advice that applies, and each merge, until `recover` exits with 0."""
+        members, cut = self._members(), self._cut_writes()
+        files = {"latest": self._backed_up} | {name: self._stored(path) for name, path in self.kept_paths.items()}
+        copies, done, todo, result = files | members, [], [RECOVER], None
         print(f"== running: {sorted(self.oracle.processes())}")
-        for name, keys in copies.items():
-            print(f"   {name}: {len(keys)} writes, the last is {max(keys, default='-')}")
-        while todo and len(done) < COMMANDS_MAX:
+        for name, state in copies.items():
+            print(f"   {name}: {len(state.rows)} keys, up to request {max((n for _, n in state.past), default=0)}")
+        while todo and sum("--merge" not in line for line in done) < COMMANDS_MAX:
             line, *todo = todo
             done.append(line)
             if not line.startswith("balsadm "):
                 todo = [RECOVER] if self.operator.run_in_shell(line, result) else todo
                 continue
+            if "--from" in line:
+                self._decline_shown(copies, result)
             arguments = shlex.split(line)[1:]
             result = self._balsadm([*arguments, "--yes"] if advice.asks_for_confirmation(arguments) else arguments)
+            if "--dry-run" not in arguments and result.code != 2:
+                members = self._check_command(result, members)
             announced = sum(message.fields["count"] for message in result.messages if message.id == "copy.discarded")
-            copies |= {name: copies[name] - keys for name, keys in superseded.items() if len(keys) <= announced}
-            states_loss = bool(set(claims_in(result.messages, 0)) - {NO_LOSS})
-            has_chosen |= "--from" in line or (line != RECOVER and states_loss)
-            if result.code:
-                facts = replace(self.operator.facts, snapshot=str(self.snapshot))
-                steps = result.output.get("result", {}).get("steps", ())
-                finished = [step["command"] for step in steps if step["code"] == 0]  # printed, but as a report
-                todo = [item for item in (*advice.read(result, facts), *todo) if item not in (*done, *finished)]
-            elif "--dry-run" in arguments:
-                todo = [line.replace(" --dry-run", "")]
-            elif line != RECOVER:
-                todo = [RECOVER]
-            else:
-                return self._check_success(copies, has_chosen=has_chosen)
+            cut = {name: numbers for name, numbers in cut.items() if len(numbers) > announced}
+            todo = self._next_commands(result, done, todo)
+            if not todo and not result.code:
+                copies |= {f"the cut log of {name}": self._clients.state_with(cut[name]) for name in cut}
+                return self._check_success(copies)
         raise DeadEndError(f"dead end after {done}")
 
-    def _check_success(self, copies, *, has_chosen):
+    def _next_commands(self, result, done, todo):
+        printed = advice.read(result, replace(self.operator.facts, snapshot=str(self.snapshot)))
+        steps = result.output.get("result", {}).get("steps", ())
+        finished = [step["command"] for step in steps if step["code"] == 0]  # printed, but as a report
+        remaining = [line for line in dict.fromkeys([*printed, *todo]) if line not in (*done, *finished)]
+        if result.code:
+            return remaining
+        merges = [line for line in remaining if "--merge" in line]
+        if "--dry-run" in done[-1]:
+            return [done[-1].replace(" --dry-run", ""), *merges]
+        return [*merges, RECOVER] if merges or done[-1] != RECOVER else []
+
+    def _decline_shown(self, copies, result):
+        """The operator chooses from a table. That gives up the other files in it, which no plan moves aside."""
+        for row in result.output.get("result", {}).get("copies", ()):
+            path = row["name"].rpartition(":")[2]
+            for name, state in copies.items():
+                is_shown = name.partition(":")[2].startswith(path) or (row["kind"], name) == ("backup", "latest")
+                if is_shown:
+                    self._announced |= state.rows.keys()
+
+    # ---- the rules
+
+    def _check_command(self, result, before):
+        """Compare what a command has said about keys with what it has done. Returns the members' new states."""
+        fields = result.output.get("result", {})
+        if "merge" in fields:
+            self._check_merge(fields["merge"], before)
+            return self._members()
+        after, statements = self._members(), stated_keys(fields, PREFIX)
+        for name, state in before.items():
+            if after[name] == state or after[name] == EMPTY:
+                continue
+            stated = next((stated for stated in statements if name in stated.members), None)
+            lost = state.lost_keys(after[name])
+            if stated is None:
+                is_excused = not lost or admits_unknown_keys(result.messages)
+                assert is_excused, f"no plan names what is lost with {name}: {summarize(lost)}"
+            elif name == stated.members[0]:
+                check_stated_keys(name, state, after[name], stated)
+            else:
+                omitted = state.lost_keys(before[stated.members[0]]) & lost
+                assert not omitted, f"the plan omits what is lost with {name}: {summarize(omitted)}"
+            self._announced |= lost
+        return after
+
+    def _check_merge(self, plan, members):
+        stated = {key for key in (*plan["missing"], *plan["changed"]) if key.startswith(PREFIX)}
+        self._announced.update(plan["conflicts"])
+        changed = {name: state.rows for name, state in self._members().items() if state.rows != members[name].rows}
+        assert changed or not stated, f"the merge has not written {summarize(stated)}"
+        for name, rows in list(changed.items())[:1]:
+            before = members[name]
+            check_merge(before, rows, stated)
+            past = set(before.past)
+            for key in stated:
+                origin = self._clients.states[rows[key].number]
+                check_overwrite(key, before, origin)
+                past.update(change for change in origin.past if change[0] == key)
+            self._clients.continue_from(self.operator.hosts[name].address, State(rows, frozenset(past)))
+
+    def _check_success(self, copies):
         serving = self.serving()
         assert serving, "exit code 0, but no member serves"
         for address in serving:
@@ -210,8 +306,15 @@ class BotchedRepair:
             expected = {host.client_url for host in self.hosts if host.address in serving}
             assert listed == expected, f"exit code 0, but {serving} serve, and {address} lists {sorted(listed)}"
             self.oracle.call(address, "kv/put", key=encode("app/after"))
-        kept, *others = map(self._served, serving)
+        kept, *others = map(self._clients.read, serving)
         assert all(other == kept for other in others), "exit code 0, but the members have different keys"
-        for name, keys in copies.items():
-            assert has_chosen or keys <= kept, f"exit code 0, but only {name} has the writes {sorted(keys - kept)}"
-            assert not keys > kept, f"the first advice has lost {sorted(keys - kept)}, which {name} would have kept"
+        written = self._clients.expected_state(kept.rows)
+        assert kept.rows == written.rows, "exit code 0, but no cluster has ever had these keys"
+        for name, state in copies.items():
+            own = state.own_keys(kept)
+            assert own <= self._announced, f"exit code 0, but only {name} has {summarize(own - self._announced)}"
+            if state.is_related(kept):
+                is_better = len(own) > len(kept.lost_keys(state) - state.changed_keys(kept))
+            else:
+                is_better = state.is_related(self._original)
+            assert not is_better, f"the first advice has lost {summarize(own)}, which {name} would have kept"

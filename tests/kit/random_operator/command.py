@@ -59,6 +59,11 @@ class Workstation:
     environment: tuple = ()
     """Pairs of a name and a value."""
 
+    @property
+    def programs(self):
+        """A directory whose programs replace those of thread hosts."""
+        return f"{self.directory}/programs"
+
 
 @dataclass
 class Result:
@@ -120,7 +125,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
         "BALSAD_CONFIG": f"{workstation.directory}/{workstation.cluster_file}",
         "BALSAD_STATE_DIR": f"{workstation.directory}/{workstation.name}",
         "BALSAD_TIMING": workstation.timing,
-        "PATH": path,
+        "PATH": f"{workstation.programs}:{path}",
         **dict(workstation.environment),
     }
     if workstation.host:

@@ -42,6 +42,8 @@ class Claim(NamedTuple):
 
 
 NO_LOSS = Claim(1, 0)
+DELETED = ("", 0)
+"""The value and the lease of a `Write` that deletes its key."""
 
 
 class Ledger:
@@ -54,6 +56,8 @@ class Ledger:
         """Like `writes`."""
         self.is_dispensable = lambda write: False
         self._announced = set()
+        self._lost = set()
+        """During this task."""
 
     def history(self):
         return {*self.writes, *self.object_changes}
@@ -73,6 +77,7 @@ class Ledger:
     def end_task(self):
         self.is_dispensable = lambda write: False
         self._announced.clear()
+        self._lost.clear()
 
     def dispense_with_later_writes(self):
         kept = self.history()
@@ -80,16 +85,19 @@ class Ledger:
 
     def compare(self, name, rows, leases):
         """`rows` has the value and the lease of each key of one member."""
-        lost = []
-        for key in dict.fromkeys(write.key for write in self.writes):
-            history, row = [write for write in self.writes if write.key == key], rows.get(key)
-            if row is not None and Write(key, *row) in self.unacknowledged:
+        lost, histories = [], {}
+        for write in self.writes:
+            histories.setdefault(write.key, []).append(write)
+        for key, history in histories.items():
+            row = rows.get(key, DELETED)
+            if Write(key, *row) in self.unacknowledged:
                 continue
             while history and (history[-1].value, history[-1].lease) != row:
                 lost.append(history.pop())
-            assert history or row is None, f"{name} has a value or lease that was not written: {lost[-1]}, {row}"
-            assert not row or not row[1] or row[1] in leases, f"{name} has lost the lease of {history[-1]}"
+            assert history or row == DELETED, f"{name} has a value or lease that was not written: {lost[-1]}, {row}"
+            assert not row[1] or row[1] in leases, f"{name} has lost the lease of {history[-1]}"
         self._require_legitimate(name, lost)
+        self._lost.update(lost)
         self.writes = [write for write in self.writes if write not in lost]
 
     def compare_objects(self, name, found):
@@ -108,13 +116,23 @@ class Ledger:
         unannounced = [write for write in lost if write not in self._announced]
         assert not unannounced, f"{name} has lost writes that no statement announced: {unannounced}"
 
+    def check_keys(self, stated, earlier_writes, revision):
+        """A plan must name exactly the keys that lose a write. It was made at `revision` or later."""
+        lost = set(earlier_writes) - set(self.writes)
+        omitted = [write for write in lost if write.revision <= revision and write.key not in stated]
+        assert not omitted, f"the plan does not name the keys of these lost writes: {omitted}"
+        changed = {write.key for write in lost | self._lost | self.unacknowledged}
+        intact = [write for write in earlier_writes if write.key in stated - changed]
+        assert not intact, f"the plan names keys that have lost nothing: {intact}"
+
     def check_claims(self, claims, earlier_writes):
         """After a command that has succeeded, and a comparison. `earlier_writes` are those from before that."""
         lost = [write for write in earlier_writes if write not in self.writes]
         assert not (lost and NO_LOSS in claims), f"balsadm said that no write is lost, but these are: {lost}"
         uncovered = [write for write in lost if not any(claim.covers(write) for claim in claims)]
         assert not uncovered, f"balsadm said {claims}, but these writes are lost too: {uncovered}"
-        assert len(lost) <= max((claim.count_max for claim in claims), default=0), f"{lost} are more than {claims}"
+        count = len({write.revision for write in lost})
+        assert count <= max((claim.count_max for claim in claims), default=0), f"{lost} are more than {claims}"
         for claim in claims:
             kept = [write for write in earlier_writes if claim.covers(write) and write not in lost]
             assert not (kept and claim.is_certain), f"balsadm said {claim}, but these writes remain: {kept}"

@@ -20,7 +20,7 @@ def _broken_first(scene):
     return scene.random.choice([host for host in scene.hosts if not host.process()] or scene.hosts)
 
 
-def _member_dir(host):
+def member_dir(host):
     return host.path(f"{host.data_dir}/member")
 
 
@@ -35,16 +35,16 @@ def _set(host, name, value):
 def _clear(scene, host):
     """A careful operator moves the data aside."""
     host.kill()
-    if not _member_dir(host).exists():
+    if not member_dir(host).exists():
         return
     kept = scene.random.choice([None, f"{host.data_dir}.bak/member", f"{host.data_dir}/member.old"])
     print(f"   {host.name}: data {f'moved to {kept}' if kept else 'deleted'}")
     if kept and not host.path(kept).exists():
         host.path(kept).parent.mkdir(exist_ok=True)
-        _member_dir(host).rename(host.path(kept))
-        scene.kept_paths.append(host.path(kept))
+        member_dir(host).rename(host.path(kept))
+        scene.kept_paths[f"{host.name}:{kept}"] = host.path(kept)
     else:
-        shutil.rmtree(_member_dir(host))
+        shutil.rmtree(member_dir(host))
 
 
 def _copy(source, host, target):
@@ -86,7 +86,7 @@ def restore_snapshot(scene):
         flags = {"name": host.name, "initial_cluster": peers, "initial_advertise_peer_urls": host.peer_url}
         with tempfile.TemporaryDirectory(dir=scene.snapshot.parent) as directory:
             host.restore_snapshot(str(scene.snapshot), f"{directory}/data", **(flags if names_cluster else {}))
-            _copy(f"{directory}/data/member", host, _member_dir(host))
+            _copy(f"{directory}/data/member", host, member_dir(host))
     for host in hosts:
         host.start()
     return True
@@ -131,7 +131,7 @@ def delete_wal(scene):
     hosts = [host for host in _some(scene) if host.has_data()]
     for host in hosts:
         host.kill()
-        shutil.rmtree(_member_dir(host) / "wal", ignore_errors=True)
+        shutil.rmtree(member_dir(host) / "wal", ignore_errors=True)
     for host in hosts:
         host.start()
     return bool(hosts)
@@ -140,18 +140,18 @@ def delete_wal(scene):
 def copy_from_other_member(scene):
     """Its whole data directory, or only its WAL."""
     host = _broken_first(scene)
-    sources = [other for other in scene.hosts if other is not host and (_member_dir(other) / "wal").exists()]
+    sources = [other for other in scene.hosts if other is not host and (member_dir(other) / "wal").exists()]
     if not sources:
         return False
     source = scene.random.choice(sources)
     source.stop()
     if host.has_data() and scene.random.random() < 0.4:
         host.kill()
-        shutil.rmtree(_member_dir(host) / "wal", ignore_errors=True)
-        _copy(_member_dir(source) / "wal", host, _member_dir(host) / "wal")
+        shutil.rmtree(member_dir(host) / "wal", ignore_errors=True)
+        _copy(member_dir(source) / "wal", host, member_dir(host) / "wal")
     else:
         _clear(scene, host)
-        _copy(_member_dir(source), host, _member_dir(host))
+        _copy(member_dir(source), host, member_dir(host))
     source.start()
     host.start()
     return True

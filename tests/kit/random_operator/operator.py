@@ -14,10 +14,17 @@ from typing import NamedTuple
 
 from tests.kit.random_operator import advice, changes, faults, outages, tasks
 from tests.kit.random_operator.advice import DOCTOR, Cause, Facts
+from tests.kit.random_operator.clients import Clients
 from tests.kit.random_operator.command import KILLED, Workstation, run_balsadm
 from tests.kit.random_operator.ledger import NO_LOSS, Claim
-from tests.kit.random_operator.oracle import Oracle, RequestFailed, majority
-from tests.kit.random_operator.statements import claims_in, claims_of_result, covers_objects
+from tests.kit.random_operator.oracle import WRITES, Oracle, RequestFailed, encode, majority
+from tests.kit.random_operator.statements import (
+    admits_unknown_keys,
+    claims_in,
+    claims_of_result,
+    covers_objects,
+    stated_keys,
+)
 from tests.kit.waiting import wait_for_success, wait_until
 
 COMMANDS_MAX = 5
@@ -47,12 +54,16 @@ def _is_shell_command(item):
 
 
 class RandomOperator:
-    def __init__(self, site, random, planted="", variation=None):
-        """`variation` is a second source of choices: outages.py, and changes of users, roles and leases."""
+    def __init__(self, site, random, planted="", variation=None, load=None):
+        """`variation` is a second source of choices: outages.py, and changes of users, roles and leases.
+
+        `load` is a third one, for clients.py.
+        """
         self._variation, self.is_newcomer = variation, False
         self.site, self.hosts, self.random = site, site.hosts, random
         self.workstation = replace(site.workstation, planted=planted)
         self.oracle = Oracle(site.hosts, site.tls)
+        self._clients = Clients(self.oracle, load) if load else None
         self.timeout = [f"--timeout={site.timeout}"]
         self.facts = Facts()
         self.gone = self.facts.gone
@@ -79,9 +90,11 @@ class RandomOperator:
         """A newcomer has no cluster file and no state, and meets only outages."""
         self.is_newcomer = is_newcomer
         self.meet_cluster()
+        if self._clients:
+            self._clients.populate(self.oracle.addresses()[0])
         for _ in range(task_count):
             change = self._change_unseen()
-            self.change_objects()
+            self.run_clients()
             names, versions, task = self.oracle.names(), self.oracle.versions(), None
             self.record_series()
             # An unfinished upgrade rules some operations out.
@@ -121,8 +134,10 @@ class RandomOperator:
                 print(f"== behind balsadm's back: {make.__name__}")
                 return change
 
-    def change_objects(self):
-        """Of users, roles and leases."""
+    def run_clients(self):
+        """They change keys, and sometimes users, roles and leases."""
+        if self._clients:
+            self._clients.work(self.oracle.addresses()[0], 8)
         if self._variation and self._variation.random() < 0.5:
             self.oracle.change_objects(self.oracle.addresses()[0])
 
@@ -324,6 +339,9 @@ class RandomOperator:
                 assert claims and NO_LOSS not in claims, "the writes of another cluster were set aside unannounced"
             else:
                 self.oracle.ledger.check_claims(claims, writes)
+        if not task.strands_writes and not admits_unknown_keys(result.plan):
+            keys = {encode(key) for stated in stated_keys(fields, WRITES) for key in stated.all}
+            self.oracle.ledger.check_keys(keys, writes, self.revision_before)
         for message in result.messages:
             for path in re.findall(r"/\S+/repairs/\S+\.db\b", message.text):
                 assert os.path.exists(path), f"exit code 0, but the backup {path} does not exist"
@@ -474,7 +492,7 @@ class RandomOperator:
             self.neighbour.check_settings()
         print(f"  exit code {result.code} after {time.monotonic() - began:.1f} s; next: {result.output.get('next')}")
         for message in result.messages:
-            if claims_in([message], 0):
+            if claims_in([message], 0) or message.id.startswith(("key-loss.", "merge.")):
                 print(f"    {message.text}")
         for text in filter(None, result.printed) if result.code else ():
             print(f"    | {text}")

@@ -6,7 +6,7 @@ import json
 import re
 import socket
 import threading
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -14,7 +14,7 @@ from tests.kit.random_operator.ledger import Ledger, ObjectChange, Write
 
 LEASE_TTL_S = 1_000_000
 _FIRST_LEASE = 1000
-_WRITES = "app/write/"
+WRITES = "app/write/"
 """The prefix of the keys whose values and leases are compared."""
 TIMEOUT_S = 10
 
@@ -65,6 +65,7 @@ class Oracle:
     def __init__(self, hosts, tls, port=2379):
         self.hosts, self.tls, self.port = hosts, tls, port
         self._write_count = self._object_count = 0
+        self._kept_connections = {}
         self.forget_cluster()
 
     def forget_cluster(self):
@@ -83,6 +84,18 @@ class Oracle:
                     connection.sock = self.tls.wrap_socket(connection.sock, server_hostname=address)
                 yield connection
 
+    @contextmanager
+    def keeping_connection(self, address):
+        """For many requests in a row, whose handshakes and timers would cost more than the requests."""
+        try:
+            with self.connect(address, 6 * TIMEOUT_S) as connection:
+                self._kept_connections[address] = connection
+                yield
+        except OSError as error:
+            raise RequestFailed(f"{address}: {error!r}") from error
+        finally:
+            self._kept_connections.pop(address, None)
+
     def fetch(self, address, path, body=None, timeout_s=TIMEOUT_S):
         if not self.password or body is None:
             return self._request(address, path, body, timeout_s, {})
@@ -99,8 +112,9 @@ class Oracle:
         return self._request(address, path, body, timeout_s, self._tokens[server])
 
     def _request(self, address, path, body, timeout_s, headers):
+        kept = self._kept_connections.get(address)
         try:
-            with self.connect(address, timeout_s) as connection:
+            with nullcontext(kept) if kept else self.connect(address, timeout_s) as connection:
                 method, content = ("GET", None) if body is None else ("POST", json.dumps(body))
                 connection.request(method, path, content, headers)
                 response = connection.getresponse()
@@ -133,14 +147,18 @@ class Oracle:
     def write(self, address, timeout_s=TIMEOUT_S):
         """Each value is new. Every third write changes an earlier key, and every fourth has a new lease."""
         number = self._write_count = self._write_count + 1
-        key, value = encode(f"{_WRITES}{number if number % 3 else number - 2}"), encode(f"{number:100}")
+        key, value = encode(f"{WRITES}{number if number % 3 else number - 2}"), encode(f"{number:100}")
         lease = 0 if number % 4 else int(self.call(address, "lease/grant", timeout_s, TTL=LEASE_TTL_S)["ID"])
-        attempt = Write(key, value, lease)
-        self.ledger.unacknowledged.add(attempt)
-        header = self.call(address, "kv/put", timeout_s, key=key, value=value, lease=lease)["header"]
-        self.ledger.unacknowledged.remove(attempt)
-        self.ledger.writes.append(attempt._replace(revision=int(header["revision"])))
-        return header["cluster_id"]
+        body = {"key": key, "value": value, "lease": lease}
+        return self.record([Write(key, value, lease)], address, "kv/put", timeout_s, **body)["cluster_id"]
+
+    def record(self, writes, address, method, timeout_s=TIMEOUT_S, **body):
+        """Send the request that makes these writes, and enter them in the ledger. Returns the response's header."""
+        self.ledger.unacknowledged.update(writes)
+        header = self.call(address, method, timeout_s, **body)["header"]
+        self.ledger.unacknowledged.difference_update(writes)
+        self.ledger.writes += [write._replace(revision=int(header["revision"])) for write in writes]
+        return header
 
     def change_objects(self, address):
         """Create a user with a role and a lease without keys, and delete the previous ones."""
@@ -173,8 +191,8 @@ class Oracle:
         return found
 
     def rows(self, address, **options):
-        """The value and the lease of each key that `write` has made."""
-        bounds = {"key": encode(_WRITES), "range_end": encode(f"{_WRITES}~")}
+        """The value and the lease of each key that `write` or the clients have made."""
+        bounds = {"key": encode(WRITES), "range_end": encode(f"{WRITES}~")}
         rows = self.call(address, "kv/range", **bounds, **options).get("kvs", ())
         return {row["key"]: (row.get("value"), int(row.get("lease", 0))) for row in rows}
 

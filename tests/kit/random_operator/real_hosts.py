@@ -142,10 +142,10 @@ class RealHost:
 
 
 @contextmanager
-def real_site(directory, random, name=""):
+def real_site(directory, random, name="", settings=()):
     name = name or random.choice(sorted(SETTINGS_PATHS))
     print(f"installation: {name}")
-    with installed_cluster(name, directory, {"quota-backend-bytes": QUOTA_BYTES}) as cluster:
+    with installed_cluster(name, directory, {"quota-backend-bytes": QUOTA_BYTES, **dict(settings)}) as cluster:
         installation = cluster.installation
         hosts = {machine.name: RealHost(machine, cluster, SETTINGS_PATHS[name]) for machine in cluster.hosts}
         workstation = Workstation("ops1", str(directory), has_thread_hosts=False, timing="observe_s=1,wait_s=45")

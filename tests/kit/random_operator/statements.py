@@ -18,6 +18,33 @@ class Message(NamedTuple):
     text: str
 
 
+class StatedKeys(NamedTuple):
+    """The keys that a plan says are lost with the data of the first of `members`. The others have less."""
+
+    members: list
+    own: set
+    all: set
+    """Also the conflicts, and the deleted keys that return."""
+
+
+def stated_keys(fields, prefix):
+    """From the JSON result of a command, and of each repair that `recover` has run."""
+    statements = []
+    for result in [step.get("result", {}) for step in fields.get("steps", ())] or [fields]:
+        for loss in result.get("lost_writes", {}).get("keys", ()):
+            own, conflicts, deleted = (
+                {name for name in loss[kind]["names"] if name.startswith(prefix)}
+                for kind in ("own", "conflicts", "deleted")
+            )
+            statements.append(StatedKeys(loss["members"], own, own | conflicts | deleted))
+    return statements
+
+
+def admits_unknown_keys(messages):
+    """Whether a plan says that it could not read some of the data that is lost."""
+    return any(message.id in ("loss.unexamined", "loss.incomplete", "key-loss.unknown") for message in messages)
+
+
 def claims_in(messages, revision):
     """`revision` is the last one that was acknowledged before the command."""
     claims = [_claim_of(message, revision) for message in messages if message.id.startswith("loss.")]

@@ -173,7 +173,7 @@ def _leave_one_behind(operator, names):
     operator.hosts[lagging].stop()
     for _ in range(5):
         operator.await_writes()
-    operator.change_objects()
+    operator.run_clients()
     for address in operator.oracle.addresses():
         wait_for_success(partial(operator.oracle.keys, address), (RequestFailed,), "all have the writes")
     for name in others:
@@ -222,7 +222,7 @@ def restore(operator, names):
     oracle.ledger.dispense_with_later_writes()
     for _ in range(3):
         operator.await_writes()
-    operator.change_objects()
+    operator.run_clients()
     mistakes = {write.value for write in oracle.ledger.writes[-3:]}
 
     def is_restored():

@@ -330,7 +330,7 @@ def _reap_orphans():
 
 
 @contextmanager
-def thread_site(directory, random, size=None, series="", has_tls=None):
+def thread_site(directory, random, size=None, series="", has_tls=None, settings=()):
     """The seed chooses what is not given. At least one host is spare."""
     size = random.choices([1, 3, 5], [2, 9, 1])[0] if size is None else size
     series = series or random.choice(list(_NEXT_SERIES))
@@ -343,8 +343,9 @@ def thread_site(directory, random, size=None, series="", has_tls=None):
         hosts = [ThreadHost(directory, number, series, pki) for number in range(1, max(3, size + 1) + 1)]
         for host in hosts:
             stack.callback(host.close)
+        peers = ",".join(f"{host.name}={host.peer_url}" for host in hosts[:size])
         for host in hosts[:size]:
-            host.install({"initial-cluster": ",".join(f"{other.name}={other.peer_url}" for other in hosts[:size])})
+            host.install({"initial-cluster": peers, **dict(settings)})
         endpoints = json.dumps([host.client_url for host in hosts[:size]])
         tables = "".join(f'[clusters.prod.hosts.{host.name}]\nssh = "{host.name}"\n' for host in hosts)
         if size:

@@ -4,7 +4,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from tests.kit.random_operator.ledger import NO_LOSS, Claim, Ledger, ObjectChange, Write
+from tests.kit.random_operator.ledger import DELETED, NO_LOSS, Claim, Ledger, ObjectChange, Write
 from tests.kit.random_operator.oracle import encode
 from tests.kit.random_operator.statements import Message, claims_in
 
@@ -64,6 +64,22 @@ def test_a_false_statement_is_a_violation(ledger, claim, violation):
     ledger.check_claims([Claim(3, 3, 1, is_certain=True)], [OLD, NEW])
     with pytest.raises(AssertionError, match=violation):
         ledger.check_claims([claim], [OLD, NEW])
+
+
+def test_a_deleted_key_that_returns_is_a_lost_write(ledger):
+    ledger.writes.append(Write(KEY, *DELETED, 4))
+    ledger.compare("m1", {}, set())
+    with pytest.raises(AssertionError, match="no statement announced"):
+        ledger.compare("m1", {KEY: ("new", LEASE)}, {LEASE})
+
+
+def test_a_plan_must_name_exactly_the_keys_that_lose_a_write(ledger):
+    with pytest.raises(AssertionError, match="have lost nothing"):
+        ledger.check_keys({KEY}, [OLD, NEW], NEW.revision)
+    ledger.writes.remove(NEW)
+    ledger.check_keys({KEY}, [OLD, NEW], NEW.revision)
+    with pytest.raises(AssertionError, match="does not name"):
+        ledger.check_keys(set(), [OLD, NEW], NEW.revision)
 
 
 def test_an_unknown_statement_about_lost_writes_is_a_violation():

@@ -1,4 +1,4 @@
-"""The random operator. docs/internals/random-operator.md describes its commands, faults and rules."""
+"""The random operator. README.md describes its commands, faults and rules."""
 
 import re
 import subprocess
@@ -51,12 +51,15 @@ OUTAGE_SEEDS = {
 }
 BOTCHED_SEEDS = {
     "restore-on-some-hosts": 2,
+    "two-histories-of-heartbeats": 3,
     "clone-without-a-quorum": 9,
     "clone-beside-a-stopped-member": 10,
     "newer-data-moved-aside": 14,
+    "emptied-beside-an-earlier-installation": 21,
     "clone-with-a-recorded-name": 33,
     "clone-of-a-stale-member": 52,
     "restored-at-the-default-peer-url": 69,
+    "earlier-installation-has-more-revisions": 49,
     "write-discarded-by-force": 50,
     "forced-without-a-quorum": 92,
     "discarded-write-in-another-log": 99,
@@ -136,7 +139,7 @@ def test_operations_that_the_previous_release_left_unfinished(subcommand, tmp_pa
     sandbox.run(subcommand, tmp_path, 2400, body=f"{PROGRAM}.earlier_release")
 
 
-@pytest.mark.parametrize("name", ["oracle", "ledger"])
+@pytest.mark.parametrize("name", ["oracle", "ledger", "histories"])
 def test_the_oracle_imports_only_the_standard_library(name):
     source = (sandbox.ROOT / f"tests/kit/random_operator/{name}.py").read_text()
     modules = set(re.findall(r"^\s*(?:from|import) (\S+)", source, re.MULTILINE)) - {f"{PROGRAM}.ledger"}

@@ -1,4 +1,4 @@
-"""A step that silently does nothing must prevent exit code 0. docs/internals/random-operator.md describes the cases."""
+"""A step that silently does nothing must prevent exit code 0. README.md describes the cases."""
 
 from random import Random
 
