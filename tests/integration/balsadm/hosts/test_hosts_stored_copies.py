@@ -90,6 +90,16 @@ def test_copies_are_recognized_by_their_content(site, tools, tmp_path, monkeypat
         assert Path(copy, "snap/db").read_bytes() == (site / "live/member/snap/db").read_bytes()
 
 
+def test_an_archive_is_recognized_if_it_begins_with_the_logs_reserved_space(site):
+    reserved = site / "live/member/wal/0.tmp"
+    reserved.write_bytes(bytes(65 << 20))
+    with tarfile.open(site / "old.tgz", "w:gz", compresslevel=1) as archive:
+        archive.add(reserved, "member/wal/0.tmp")
+        archive.add(site / "live/member/snap", "member/snap")
+
+    assert by_name(site, search(site).snapshots, "is_packed") == {"old.tgz": True}
+
+
 def test_a_copy_that_others_could_write_is_not_trusted_and_comes_last(site):
     for name in ("a", "b", "c"):
         shutil.copytree(site / "live", site / name)

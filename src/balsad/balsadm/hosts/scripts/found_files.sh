@@ -38,7 +38,7 @@ unzip_first() {
 # BYTES. Whether that much of the input has bbolt's first page, or an archive's entry for a WAL or a packed snapshot.
 has_database() {
     head -c "$1" | tr -s '\000' '@' |
-        grep -qE "$(printf '\004@\355\332\014\355\002@')|wal/[0-9a-f-]{33}[.]wal@0|[.](db|snapshot)[.](gz|zst|xz|bz2|zip)@0"
+        grep -qE "$(printf '\004@\355\332\014\355\002@')|wal/([0-9a-f-]{33}[.]wal|[01][.]tmp)@0|[.](db|snapshot)[.](gz|zst|xz|bz2|zip)@0"
 }
 
 # FILE BYTES. Prints db, packed, other, or opaque for an archive that this host cannot look into.

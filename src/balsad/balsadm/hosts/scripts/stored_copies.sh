@@ -136,6 +136,11 @@ search_matches() {
     done
 }
 
+search_home() {
+    search "$1" '' directories_below '/*/member' '/member*' '/*etcd*' '/*/*/member'
+    search "$1" '' files_below 1
+}
+
 own_data() {
     stat -L -c 'began %W 0 %n' "$wal_dir"
     stat -L -c 'own %Y 0 /' "$wal_dir"/*.wal "$data_dir"/member/snap/*.snap | sort | head -n 1
@@ -168,7 +173,9 @@ list_copies() {
     search "${above:-/}" '?*' directories_below "/$base/member"
     search "/$base" '' directories_below /member
     search / '*.etcd' directories_below /member
-    search ~ '' directories_below '/*/member' '/member*' '/*etcd*' '/*/*/member'
+    search_home ~
+    # sudo can keep the operator's HOME.
+    if [ ~ != ~root ]; then search_home ~root; fi
     search /data '*' directories_below '/*/member' '/*/*etcd*/member' '/*etcd*/*/member'
     search /home '/*' directories_below "/$base/member" '/*etcd*/member'
     for parent in /opt /srv; do search "$parent" '/*' directories_below "/$base/member"; done
@@ -181,5 +188,5 @@ list_copies() {
         search / "$names" directories_below '/member*' '/*/member'
         search / "$names" files_below 3
     done
-    for parent in ~ "$data_dir" "${above:-/}" "$above/snapshots"; do search "$parent" '' files_below 1; done
+    for parent in "$data_dir" "${above:-/}" "$above/snapshots"; do search "$parent" '' files_below 1; done
 }
