@@ -170,10 +170,14 @@ class DataGate:
         """After the operation, say how to get back the keys that only a discarded history has."""
         host_of = {host.name: host for host in hosts if not host.pod}
         for loss in self._announced.keys:
-            if loss.can_be_merged and (host := host_of.get(loss.members[0])) is not None:
-                copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
+            if (host := host_of.get(loss.members[0])) is None:
+                continue
+            copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
+            if loss.can_be_merged:
                 command = self._output.advice(command_line("balsadm", "restore", copy, "--merge"))
                 self._output.say("key-loss.merge", member=host.name, count=loss.own.count, command=command)
+            elif loss.own.count:
+                self._output.say("key-loss.by-prefix", count=loss.own.count, copy=command_line(copy))
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
         """The positions of the members that still have their old data, if it may be moved aside."""

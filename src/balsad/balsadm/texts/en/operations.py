@@ -109,6 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "key-loss.deleted": "{count} key(s) that {member} has deleted return: {prefixes}.",
     "key-loss.unknown": "The keys of {members} could not be compared with the data that is kept: {reason}.",
     "key-loss.merge": "If you need the {count} key(s) that only the old data of {member} has: {command}",
+    "key-loss.by-prefix": "To get back some of the {count} key(s) that only the old data has, use `restore {copy} --prefix PREFIX`.",
     "problem.writes-unannounced": "The data of {members} has writes that would be lost, and the confirmed plan did not say so. That data was not moved. Resuming checks it again: it includes those writes, or shows the loss and asks.",
     "problem.copy-outdated": "{members} acknowledged writes after the source was copied, and other members already have the copy. Resuming would lose those writes. Give the operation up; that prints the command which keeps them: balsadm recover abandon",
     "recover.remaining": "Remaining steps of {id}:",

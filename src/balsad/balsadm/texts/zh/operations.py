@@ -109,6 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "key-loss.deleted": "{member} 已删除的 {count} 个键会重新出现：{prefixes}。",
     "key-loss.unknown": "无法将 {members} 的键与保留的数据比较：{reason}。",
     "key-loss.merge": "如果需要仅存在于 {member} 旧数据中的 {count} 个键：{command}",
+    "key-loss.by-prefix": "要取回仅存在于旧数据中的 {count} 个键，请使用 `restore {copy} --prefix PREFIX`。",
     "problem.writes-unannounced": "{members} 的数据中有将会丢失的写入，而已确认的计划并未说明。这些数据没有被移走。继续执行时会重新检查：要么包含这些写入，要么显示损失并请求确认。",
     "problem.copy-outdated": "{members} 在复制数据源之后又确认了写入，而其他成员已经装上了该副本。继续执行会丢失这些写入。请放弃此操作，随后会打印保留这些写入的命令：balsadm recover abandon",
     "recover.remaining": "{id} 的剩余步骤：",
