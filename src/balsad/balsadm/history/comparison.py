@@ -28,7 +28,7 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple, TypeVar
 
@@ -122,9 +122,12 @@ class Unknown:
     needs_login: bool = False
 
 
-def compare(ours: KeySet, theirs: KeySet) -> Comparison:
-    """By convention, `ours` is the cluster or the data that is kept. The rules are the same for both sides."""
-    common = _common_revision(ours, theirs)
+def compare(ours: KeySet, theirs: KeySet, *, merged: Container[bytes] = ()) -> Comparison:
+    """By convention, `ours` is the cluster or the data that is kept. The rules are the same for both sides.
+
+    `merged` has the keys that are known to be written after the histories parted, even if their entries are identical.
+    """
+    common = _common_revision(ours, theirs, merged)
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
@@ -161,7 +164,7 @@ def _can_follow(new: Entry, old: Entry | None, revision: int) -> bool:
 # ---- where the histories parted
 
 
-def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
+def _common_revision(ours: KeySet, theirs: KeySet, merged: Container[bytes]) -> int | None:
     """The revision of the last identical entry that is not a coincidence.
 
     Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
@@ -172,7 +175,7 @@ def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
     undisputed = min(limit, min(disagreeing, default=limit))
     common, agreeing = None, set()
     for key, packed in ours.entries.items():
-        if packed != theirs.entries.get(key):
+        if packed != theirs.entries.get(key) or key in merged:
             continue
         revision = _unpack(packed).mod_revision
         if revision >= undisputed:

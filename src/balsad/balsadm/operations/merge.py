@@ -1,19 +1,20 @@
 """Reads what a merge needs, and writes its keys with the conditional writes of a rollback.
 
-It keeps no journal. A key that has been merged is no longer a difference, so the same command completes the work.
+A key that has been merged is no longer a difference, so the same command completes the work.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history import FileState, LiveState
-from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.comparison import compare, pack_entry
 from balsad.balsadm.history.key_sets import read_file_keys, read_live_keys
 from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.merge import ObjectLayout, object_groups, plan_merge
+from balsad.balsadm.history.merge_record import MergeRecord
 from balsad.balsadm.history.objects import is_being_deleted
 from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly, write_steps
 from balsad.balsadm.operations.k8s_objects import load_pages
@@ -66,9 +67,12 @@ class Merge:
     def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes) -> None:
         self._session = session
         self._copy = copy
-        theirs = read_file_keys(copy.source)
+        self.copy_keys = theirs = read_file_keys(copy.source)
         ours = session.call(read_live_keys(session.client))
-        self.comparison = comparison = compare(ours, theirs)
+        status = session.call(session.client.maintenance.status(timeout=CALL_S))
+        self._record = MergeRecord(status.header.cluster_id)
+        self._reproduced = self._record.find_in(ours)
+        self.comparison = comparison = compare(ours, theirs, merged=self._reproduced)
         if comparison.common is None:
             raise Problem("merge-unrelated", code=REFUSED, name=name)
         self._layout = ObjectLayout.of(theirs)
@@ -93,6 +97,8 @@ class Merge:
     def write(self) -> list[bytes]:
         """Returns the keys that were left, because clients have written or deleted them since the plan."""
         session, guards, left = self._session, self.plan.guards, list[bytes]()
+        session.call(self._write_again(self._reproduced))
+        self._record.write({key: self.copy_keys.entries[key] for key in guards})
         plain = [key for key in guards if self._layout.directory(key) is None]
         for page in load_pages(session, self._copy, plain, *object_groups(self.plan, self._layout)):
             session.call(self._log.catch_up())
@@ -107,18 +113,23 @@ class Merge:
             self.written_count += len(steps) - len(changed)
             left += changed
             session.call(self._tell_apart(page))
+        self._record.remove()
         return sorted(left)
 
     async def _tell_apart(self, page: Sequence[KeyValue]) -> None:
-        """Write a key again if it has got the very revision that it has in the copy.
+        """Write a key again if it has got the very revision that it has in the copy; merge_record.py says why."""
+        planned_at = self.comparison.ours.revision
+        now = await LiveState.at(self._session.client, b"")
+        candidates = [kv.key for kv in page if planned_at < kv.mod_revision <= now.revision]
+        await self._write_again({key: self.copy_keys.entries[key] for key in candidates})
 
-        A later comparison would take that for shared history, and the cluster's earlier writes for the copy's past.
-        """
-        client, planned_at = self._session.client, self.comparison.ours.revision
+    async def _write_again(self, entries: Mapping[bytes, bytes]) -> None:
+        """Give a new revision to each key that has exactly this entry in the cluster."""
+        if not entries:
+            return
+        client, steps = self._session.client, []
         now = await LiveState.at(client, b"")
-        candidates = {kv.key: kv for kv in page if planned_at < kv.mod_revision <= now.revision}
-        steps = []
-        for key, kv in (await now.load(list(candidates))).items():
-            if (kv.mod_revision, kv.value, kv.lease) == (candidates[key].mod_revision, candidates[key].value, 0):
+        for key, kv in (await now.load(sorted(entries))).items():
+            if pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value) == entries[key]:
                 steps.append(KeyWrite(key, kv.mod_revision, put_request(key, kv.value)))
         await write_singly(client, steps)
