@@ -5,6 +5,8 @@ from contextlib import closing
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.history.rollback import write_steps
 from balsad.balsadm.invocation.context import Context
 from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -89,6 +91,72 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
 
         refused = merge("--yes")
         assert (refused.code, refused.json["findings"][0]["id"]) == (3, "merge-unrelated")
+
+
+def copy_data(cluster, *targets):
+    cluster[0].stop()
+    for target in targets:
+        shutil.copytree(cluster[0].data_dir, target)
+    cluster[0].start()
+    cluster.wait()
+
+
+def swap_data(cluster, *, aside, back):
+    cluster[0].stop()
+    cluster[0].data_dir.rename(aside)
+    back.rename(cluster[0].data_dir)
+    cluster[0].start()
+    cluster.wait()
+
+
+def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history(tmp_path, monkeypatch):
+    async def write_and_fail(client, steps):
+        await write_steps(client, steps)
+        raise Problem("no-answer", endpoints="m1")
+
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        cluster.put("/config", "shared")
+        cluster.put("/same", "shared")
+        copy_data(cluster, tmp_path / "earlier")
+        for key in ("/config", "/order", "/config"):
+            cluster.put(key, "lost")
+        swap_data(cluster, aside=tmp_path / "m1.bak", back=tmp_path / "earlier")
+        cluster.put("/config", "newer")
+        merge = ("restore", tmp_path / "m1.bak", "--merge", "--yes")
+        with monkeypatch.context() as patch:
+            patch.setattr("balsad.balsadm.operations.merge.write_steps", write_and_fail)
+            assert balsadm(*merge).code == 4
+
+        with connected(cluster) as client:
+            for _ in range(2):
+                assert balsadm(*merge).code == 0
+                assert stored(client)["/config"].value == b"newer"
+            assert stored(client)["/order"].version == 2
+
+
+def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeypatch):
+    def write_and_compact(key, heartbeats):
+        with connected(cluster) as client:
+            client.kv.put(key, "1")
+            for number in range(heartbeats):
+                revision = client.kv.put("/heartbeat", f"{key}{number}").header.revision
+            client.kv.compact(revision, physical=True)
+
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        for number in range(10):
+            cluster.put(f"/shared/{number}", "1")
+        write_and_compact("/start", 1)
+        copy_data(cluster, tmp_path / "first", tmp_path / "second")
+        write_and_compact("/a", 40)
+        swap_data(cluster, aside=tmp_path / "m1.a", back=tmp_path / "first")
+        write_and_compact("/b", 20)
+        swap_data(cluster, aside=tmp_path / "m1.b", back=tmp_path / "second")
+        write_and_compact("/c", 60)
+
+        for name in ("m1.a", "m1.b"):
+            assert balsadm("recover", "--yes").code == 1
+            assert balsadm("restore", tmp_path / name, "--merge", "--yes", "-w", "json").json["result"]["merged"] == 1
+        assert balsadm("recover", "--yes").code == 0
 
 
 def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):

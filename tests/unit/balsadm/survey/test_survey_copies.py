@@ -50,7 +50,8 @@ PAST = Screening(position=position(50, 60))
 FORMER = file(2, CopyKind.UNLISTED)
 SCREENS = {
     "own snapshot of months ago": (file(90), PAST, ESTABLISHED, None),
-    "directory from before an upgrade": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
+    "directory from before an upgrade": (file(9, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
+    "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, Sign.SET_ASIDE),
     "a member was replaced since": (file(2), Screening(position=position(50, 60, "124")), ESTABLISHED, None),
     "removed member with nothing new": (FORMER, replace(PAST, is_confirmed=True), ESTABLISHED, None),
     "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
@@ -106,6 +107,13 @@ def test_a_file_is_related_by_its_keys(name):
     theirs, ours, relation = FORKS[name]
 
     assert related(file(2), theirs, ours).relation is relation
+
+
+def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_histories():
+    directory, theirs = file(2, CopyKind.DIRECTORY), shared().create("/jobs/", 1)
+
+    assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).is_missed
+    assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).is_missed
 
 
 def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():

@@ -48,7 +48,7 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
         output.say("merge.repeat")
         output.code = PARTLY
     elif settles:
-        settle_merged(context, source.path)
+        settle_merged(context, source.path, merge.copy_keys)
 
 
 def _plan(context: Context, copy: FileState, name: str, prefix: bytes) -> Merge:

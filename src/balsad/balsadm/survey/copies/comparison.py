@@ -4,7 +4,7 @@
     has a quorum, and a failed member                 that member's files; all copies only if it has other writes
     serves with all members, or has no quorum         also leads, old directories, snapshots and backups
 
-A copy is transferred if it shows a sign of a break, is not settled, and is the furthest of its history. If a new
+A copy is transferred if it shows a sign of a break, is not settled, and no compared copy has its last write. If a new
 cluster is needed, so is each damaged member that could win. A file that cannot be screened is named, and skipped.
 """
 
@@ -26,8 +26,8 @@ from balsad.balsadm.survey.copies.current import Current, read_server_keys
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.copies.relations import relate
-from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.copies.relations import is_covered, relate
+from balsad.balsadm.survey.copies.screen import Screening, Sign
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, has_same_history
 from balsad.balsadm.survey.data.positions import DataPosition
@@ -158,6 +158,8 @@ class _Comparer:
         self.search, self.current = search, current
         self._furthest: list[ReadCopy] = []
         """The compared copies that stand for the earlier ones of their histories."""
+        self._keys: dict[str, KeySet | Unknown] = {}
+        """By name: of those copies, and of the one that is being compared."""
 
     # ---- the screen
 
@@ -174,7 +176,7 @@ class _Comparer:
         screening = Screening(position=position, sampled=sampled)
         if read.has_unread_log:
             return screening
-        if sampled.has_last_write and all(index <= position.db_index for index in position.writes):
+        if screen.has_last_write(screening):
             return replace(screening, is_confirmed=True)
         # Only now is the current log worth its transfer.
         if not position.has_log or (log := self.current.log) is None or not log.has_log:
@@ -226,6 +228,8 @@ class _Comparer:
                 suspects[read.copy.name] = (read, screening)
         for copy in ranked(read.copy for read, _ in suspects.values()):
             copies.append(self._relate_suspect(*suspects[copy.name]))
+            if all(later.copy.name != copy.name for later in self._furthest):
+                self._keys.pop(copy.name, None)
         return copies
 
     def _relate_suspect(self, read: ReadCopy, screening: Screening) -> DataCopy:
@@ -235,12 +239,17 @@ class _Comparer:
             copy = replace(read.copy, continued_by=later.name, comparison=later.comparison)
             return replace(copy, relation=later.relation, is_settled=later.is_settled, is_leftover=later.is_leftover)
         else:
-            self.search.sources.output.status("copy.compares", name=read.copy.name)
-            keys = self.search.or_unknown(lambda: reading.read_keys(read))
-            copy = self._related(read.copy, keys, screening)
+            copy = self._related(read.copy, self._keys_of(read), screening)
         if _stands_for_its_history(copy):
             self._furthest.append(replace(read, copy=copy))
         return copy
+
+    def _keys_of(self, read: ReadCopy) -> KeySet | Unknown:
+        name = read.copy.name
+        if name not in self._keys:
+            self.search.sources.output.status("copy.compares", name=name)
+            self._keys[name] = self.search.or_unknown(lambda: reading.read_keys(read))
+        return self._keys[name]
 
     def _later_state(self, read: ReadCopy) -> DataCopy | None:
         """A compared copy that has continued this one. No file stands for a server, which needs a repair of its own."""
@@ -250,10 +259,23 @@ class _Comparer:
             if self._is_leftover(later.copy) and not self._is_leftover(read.copy):
                 continue  # after a compaction, no sample may show that it is of an earlier installation
             with self.search.skipping(later.copy.name):
-                sampled = look_up_on_host(read.sample, later.host, later.db_path)
-                if screen.is_earlier_state(Screening(position=read.position, sampled=sampled), later.position):
+                if self._has_continued(later, read):
                     return later.copy
         return None
+
+    def _has_continued(self, later: ReadCopy, read: ReadCopy) -> bool:
+        """Decide by the earlier copy's last write or, if that was compacted, by all keys. Raises Problem."""
+        screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
+        if not screen.may_be_earlier_state(screening, later.position):
+            return False
+        if screen.has_last_write(screening) or screen.is_log_continued(read.position, later.position):
+            return True
+        later_keys, keys = self._keys_of(later), self._keys_of(read)
+        if isinstance(later_keys, Unknown) or isinstance(keys, Unknown):
+            return False
+        side = compare(later_keys, keys).theirs
+        # A history goes on after a snapshot, and deletes some of its keys. A directory may be the end of one.
+        return side.is_continued if read.copy.kind is CopyKind.SNAPSHOT else is_covered(side)
 
     def compare_rival(self, rival: Rival) -> DataCopy:
         search = self.search
@@ -282,11 +304,18 @@ class _Comparer:
         keys = search.or_unknown(lambda: read_backup_keys(search.sources.backups, backup))
         return self._related(copy, keys, screening)
 
+    def _uncompared(self, copy: DataCopy, unknown: Unknown, screening: Screening) -> DataCopy:
+        """A directory that nothing else makes suspect is only named, like a file that cannot be screened."""
+        if screen.find_sign(copy, screening, self.current.data) is Sign.SET_ASIDE:
+            self.search.skip(copy.name, unknown.reason)
+            return copy
+        return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)
+
     def _related(self, copy: DataCopy, keys: KeySet | Unknown, screening: Screening) -> DataCopy:
         if isinstance(keys, Unknown):
-            return replace(copy, unknown=keys, relation=Relation.UNKNOWN)
+            return self._uncompared(copy, keys, screening)
         if isinstance(self.current.keys, Unknown):
-            return replace(copy, unknown=self.current.keys, relation=Relation.UNKNOWN)
+            return self._uncompared(copy, self.current.keys, screening)
         comparison = compare(self.current.keys, keys)
         copy = replace(copy, comparison=comparison, is_leftover=self._is_leftover(copy))
         hosts = [read.host for read in self.search.found if read.copy.name == copy.name and copy.is_server]

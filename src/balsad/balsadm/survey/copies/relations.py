@@ -3,6 +3,7 @@
 the copy                                                                relation
 could not be compared                                                   UNKNOWN
 has nothing that the current data lacks                                 CONTAINED
+is only a recent directory, and no key proves two histories             CONTAINED
 has a common history with it, and everything that it has                AHEAD
 has a common history with it                                            DIVERGED
 has none, and its server has started empty beside the cluster           SUCCESSOR
@@ -13,10 +14,10 @@ has none                                                                DIVERGED
 
 from __future__ import annotations
 
-from balsad.balsadm.history.comparison import Comparison
+from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
-from balsad.balsadm.survey.copies.screen import Screening, find_contradiction, predates
+from balsad.balsadm.survey.copies.screen import Screening, Sign, find_contradiction, find_sign, predates
 from balsad.balsadm.survey.data.positions import DataPosition
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
 
@@ -26,6 +27,8 @@ def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: D
     comparison = copy.comparison
     if comparison is None:
         return Relation.UNKNOWN
+    if comparison.theirs.is_continued and find_sign(copy, screening, current) is Sign.SET_ASIDE:
+        return Relation.CONTAINED
     # A member with another history cannot rejoin, whatever its keys are.
     is_stray = copy.kind is CopyKind.MEMBER and find_contradiction(screening, current.position) is not None
     if not (is_stray or _has_missed_writes(copy, comparison, screening)):
@@ -44,6 +47,11 @@ def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: D
     return Relation.PREDECESSOR if is_earlier and has_started_empty else Relation.DIVERGED
 
 
+def is_covered(side: Side) -> bool:
+    """Whether the other side may have continued this one, and lacks only keys that end with their leases."""
+    return side.is_continued and len(side.own) == len(side.leased)
+
+
 def _has_missed_writes(copy: DataCopy, comparison: Comparison, screening: Screening) -> bool:
     theirs = comparison.theirs
     has_own_users = bool(theirs.users or theirs.roles)
@@ -51,7 +59,7 @@ def _has_missed_writes(copy: DataCopy, comparison: Comparison, screening: Screen
         if screening.has_other_entries:
             return bool(theirs.own) or has_own_users
         # Without a witness, its own keys may have been deleted later. That is the usual end of a leased key.
-        return not screening.is_confirmed and len(theirs.own) > len(theirs.leased)
+        return not screening.is_confirmed and not is_covered(theirs)
     # Undoing a deletion is why people restore, so the deletions in a file are not missed.
     return bool(theirs.own or theirs.further or has_own_users or (copy.is_server and theirs.deleted))
 

@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, have_one_revision_count
 from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.table.copy_order import has_old_data
+from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
 
 
 class Sign(Enum):
@@ -27,6 +27,8 @@ class Sign(Enum):
     """Its server has left the cluster, or all of its voters but one have, as after --force-new-cluster."""
     REPLACED = auto()
     """The members got their data after the copy was written; or their data is new, and has no sampled key."""
+    SET_ASIDE = auto()
+    """It is a recent data directory. Putting an older one in its place leaves no other sign, not even in file times."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -50,7 +52,11 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
         return Sign.LEFT
     # The time of a file that was copied here says nothing about its content.
     is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
-    return Sign.REPLACED if predates(copy, current) or is_unrecognized else None
+    if predates(copy, current) or is_unrecognized:
+        return Sign.REPLACED
+    if copy.kind is not CopyKind.DIRECTORY or copy.is_damaged or is_old(copy.written_at, current.now):
+        return None
+    return Sign.SET_ASIDE
 
 
 def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
@@ -63,12 +69,25 @@ def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None
     return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
 
 
-def is_earlier_state(screening: Screening, later: DataPosition) -> bool:
-    """Whether nothing suggests that two copies have different histories, so that only the later one is compared."""
+def may_be_earlier_state(screening: Screening, later: DataPosition) -> bool:
+    """Whether nothing suggests that two copies have different histories. That does not prove one history."""
     position = screening.position
     if position.has_log and later.has_log and compare_logs(position, later) is Match.DIFFERENT:
         return False
     return find_contradiction(screening, later) is None and not _has_lost_its_voters(position, later)
+
+
+def has_last_write(screening: Screening) -> bool:
+    """Whether the other data has the last write of the copy's db file, and the copy's log has no later one."""
+    position = screening.position
+    return screening.sampled.has_last_write and all(index <= position.db_index for index in position.writes)
+
+
+def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
+    """Whether another log has the last write of this one."""
+    if not position.writes or position.is_log_truncated or compare_logs(position, later) is not Match.SAME:
+        return False
+    return has_entries(later, position, [max(position.writes)])
 
 
 def predates(copy: DataCopy, current: CurrentData) -> bool:

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members, visiting_hosts
@@ -19,13 +20,14 @@ from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.copies.packed import open_packed
-from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
+from balsad.balsadm.survey.copies.relations import is_covered
+from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.sampled_writes import look_up_in_file, sample_of
+from balsad.balsadm.survey.data.sampled_writes import look_up_in_file
 from balsad.balsadm.survey.facts import Facts
 from balsad.balsadm.survey.host_evidence import Visit
-from balsad.server.offline.db_file import open_view
 
 _DEPTH: Final = Depth(uses_ssh=True, is_thorough=True, expects_ssh=True)
 
@@ -37,10 +39,8 @@ def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit])
     _record(search, [copy for copy in facts.copies if copy.is_missed or copy.is_settled])
 
 
-def settle_merged(sources: Sources, db_path: str) -> None:
-    """Settle the copies whose keys are those of this db file, whichever name the operator has used for it."""
-    with open_view(db_path) as view:
-        revision = sample_of(view).revision
+def settle_merged(sources: Sources, db_path: str, keys: KeySet) -> None:
+    """Settle the copies whose keys this db file has, whichever name the operator has used for it."""
     survey = survey_members(sources, _DEPTH)
     search = CopySearch(sources, survey.facts, survey.visits)
     with visiting_hosts(Depth(uses_ssh=True, deadline_s=DISK_WORK_S)), ExitStack() as scratch:
@@ -48,24 +48,27 @@ def settle_merged(sources: Sources, db_path: str) -> None:
         search.read_other_copies()
         if search.packed and (current := Current.find(search)) is not None:
             open_packed(search, current.data, scratch)
-        merged = [read.copy for read in search.found if _is_in_file(search, read, db_path, revision)]
+        merged = [read.copy for read in search.found if _is_in_file(search, read, db_path, keys)]
         if search.has_backups:
             with search.skipping("latest"):
                 backups = stored_timelines(sources.backups, search.facts)
-                merged += [backup.copy for backup in backups if backup.copy.revision == revision]
+                merged += [backup.copy for backup in backups if backup.copy.revision == keys.revision]
         if merged:
             _record(search, merged)
 
 
-def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, revision: int) -> bool:
-    """Whether a db file at this revision was made of the copy, or has continued it."""
-    if read.position.db_revision > revision:
+def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) -> bool:
+    """Whether a db file with these keys was made of the copy, or has continued it."""
+    if read.position.db_revision > keys.revision:
         return False
     sampled = look_up_in_file(read.sample, db_path)
     if sampled.match is Match.DIFFERENT:
         return False
-    # A directory's log may have a compaction, which has removed the sampled writes from the file.
-    return sampled.has_last_write or revision <= search.with_log(read).position.revision
+    whole = search.with_log(read)
+    if has_last_write(Screening(position=whole.position, sampled=sampled)):
+        return True
+    own_keys = search.or_unknown(lambda: read_keys(whole))
+    return isinstance(own_keys, KeySet) and is_covered(compare(keys, own_keys).theirs)
 
 
 def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
