@@ -84,6 +84,5 @@ nav:
       - internals/raft.md
       - internals/data-files.md
       - internals/backup-format.md
-      - internals/backup-model-test.md
       - internals/guard.md
       - internals/releasing.md

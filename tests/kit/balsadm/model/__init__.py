@@ -1,4 +1,4 @@
-"""A randomized model test of backups and restores. See docs/internals/backup-model-test.md.
+"""A randomized model test of backups and restores. See tests/robustness/models/README.md.
 
 oracle.py     what each cluster acknowledged, and when; imports nothing from balsadm
 servers.py    single-member clusters, in this process or as real etcd

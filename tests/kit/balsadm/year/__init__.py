@@ -1,4 +1,4 @@
-"""The year model: two guards, and the events of a year in random order. See docs/internals/backup-model-test.md.
+"""The year model: two guards, and the events of a year in random order. See tests/robustness/models/README.md.
 
 machine.py   a host with its own files, whose commands and guard are processes
 site.py      the cluster, the targets, the hosts, and the operator who checks them
