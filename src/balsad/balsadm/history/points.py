@@ -22,20 +22,21 @@ from functools import partial
 from typing import Final, TypeVar
 
 from balsad.balsadm.backup.archive import LATEST, RESTORABLE
-from balsad.balsadm.backup.changes.chain import gaps
 from balsad.balsadm.backup.timelines.outcomes import (
     ExactPoint,
     Request,
 )
+from balsad.balsadm.backup.timelines.recency import is_abandoned
 from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, load_targets, newest_target
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead
 from balsad.balsadm.history.kinds import DEFINITIONS
+from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.moments import is_unchanged, revisions_at
 from balsad.balsadm.history.reporting import record_delivery, record_request, report_choice, time_text
-from balsad.balsadm.history.segments import History
+from balsad.balsadm.history.segments import History, StoredChanges
 from balsad.balsadm.history.snapshot_file import check_hash
 from balsad.balsadm.history.sources import (
     BackupSource,
@@ -55,8 +56,6 @@ BACKUP: Final = "backup:"
 FILE: Final = "file:"
 LOOK_BACK_S: Final = 15.0
 """The time limit of a search for old versions of a key."""
-_LAG_MS_MAX: Final = 60_000
-"""A target that is less far behind the other one is still searched first."""
 _NO_LIVE_READ: Final = ("not-permitted", "user-wanted", "unreachable", "no-answer")
 
 
@@ -227,61 +226,101 @@ def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | N
         targets = load_targets(sources.backups, scope=RESTORABLE, patient=False)
     except Problem:
         return None
-    continued = []
+    continued, problems = [], dict(targets.problems)
     for target in targets.readable:
         if not needs_segments or any(stored.listed_segments for stored in target.history.timelines):
-            with suppress(Problem):
-                continued += [target] if BackupSource.of(sources, target).is_continued() else []
-    return replace(targets, readable=continued) if continued else None
+            try:
+                if BackupSource.of(sources, target).is_continued():
+                    continued.append(target)
+            except Problem as problem:
+                problems[target.url] = problem
+    return Targets(continued, problems) if continued else None
 
 
-def search_segments(sources: Sources, search: Callable[[BackupSource], T]) -> T | None:
-    """Search the running cluster's stored changes in the target that has most. None without any. Raises Problem."""
+def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T | None:
+    """Search the running cluster's stored changes in all targets. None without any. Raises Problem.
+
+    If a read fails, `search` is called again with each target alone.
+    """
     targets = _continued_targets(sources, needs_segments=True)
     if targets is None:
         return None
+    for url, unread in targets.problems.items():
+        reason = sources.output.text.reason(unread.id, unread.facts)
+        sources.output.note("finding.target-not-considered", url=url, reason=reason)
     newest, problems = newest_target(targets.readable), dict(targets.problems)
-
-    def rank(target: TargetHistory) -> tuple[bool, int]:
-        lag_ms = newest.history.timelines[-1].last_time_ms - target.history.timelines[-1].last_time_ms
-        return target.is_behind(newest) and lag_ms > _LAG_MS_MAX, -_stored_revisions(target)
-
-    ordered = sorted(targets.readable, key=rank)
-    for target in ordered:
+    current = [
+        target
+        for target in targets.readable
+        if target is newest or not is_abandoned(target.history.timelines[-1], newest.history)
+    ]
+    if len(current) > 1:
+        with suppress(Problem):  # The searches below show which target fails.
+            return _search_in(sources, current, search, problems)
+    for target in current:
         try:
-            result = search(BackupSource.of(sources, target))
+            return _search_in(sources, [target], search, problems)
         except Problem as problem:
             problems[target.url] = problem
-            continue
-        report_target(sources.backups, sources.output, target, problems)
+    raise problems[current[0].url]
+
+
+def _search_in(
+    sources: Sources,
+    targets: Sequence[TargetHistory],
+    search: Callable[[StoredChanges], T],
+    problems: dict[str, Problem],
+) -> T:
+    """A later target supplies only the revisions that the earlier ones lack. Raises Problem."""
+    changes, used = StoredChanges(), []
+    for target in targets:
+        source = BackupSource.of(sources, target)
         for stored in target.history.branches()[-1]:
-            for segment in stored.damaged_segments:
-                sources.output.note("past.segment-damaged", first=segment.first, last=segment.last, url=target.url)
-        return result
-    raise problems[ordered[0].url]
+            is_needed = changes.add(source.store_of(stored), stored.usable_segments, stored.damaged_segments)
+            if is_needed and target not in used:
+                used.append(target)
+    result = search(changes)
+    for target in used:
+        report_target(sources.backups, sources.output, target, problems)
+    return result
 
 
-def _stored_revisions(target: TargetHistory) -> int:
-    """How many revisions of the current branch have a usable segment."""
-    segments = [segment for stored in target.history.branches()[-1] for segment in stored.usable_segments]
-    last = max((segment.last for segment in segments), default=0)
-    return last - sum(gap.last - gap.first + 1 for gap in gaps(segments, 1, last))
+def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, first: int, last: int) -> None:
+    """Name the revisions from `first` to `last` that neither the segments nor the cluster have. Raises Problem."""
+    if not changes.missing(first, last):
+        return
+    oldest_live = sources.session.call(first_revision(sources.session.client, about, last + 1))
+    for gap in changes.missing(first, oldest_live - 1):
+        sources.output.note("past.changes-missing", first=gap.first, last=gap.last)
 
 
-def with_stored_deletions(sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int) -> list[Deletion]:
-    """Add to the deletions in the running cluster their times, and those that only the segments still have."""
+def with_stored_deletions(
+    sources: Sources, prefix: bytes, found: Sequence[Deletion], limit: int, revision: int | None = None
+) -> list[Deletion]:
+    """Add to the deletions in the running cluster their times, and those that only the segments still have.
+
+    With the cluster's `revision`, the revisions that could not be searched are reported.
+    """
     deletions = list(found)
     times: dict[int, int] = {}
 
-    def search(source: BackupSource) -> None:
-        stored, deadline = source.history.branches()[-1][-1], time.monotonic() + LOOK_BACK_S
-        history = History(source.store_of(stored), stored.usable_segments)
-        archived, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
-        if ended_ms:
-            sources.output.note("past.looked-back", time=time_text(ended_ms))
+    def search(changes: StoredChanges) -> None:
+        deadline = time.monotonic() + LOOK_BACK_S
+        histories = [History(store, segments) for store, segments in changes.runs()]
+        archived: set[Deletion] = set()
+        for history in histories:
+            within, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
+            archived.update(within)
+            if ended_ms:
+                sources.output.note("past.looked-back", time=time_text(ended_ms))
+                break
         others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
         deletions[:] = merge_deletions([*found, *others])[:limit]
-        times.update(history.times(deletion.first for deletion in deletions))
+        for history in histories:
+            times.update(history.times(deletion.first for deletion in deletions))
+        if revision is not None:
+            first = deletions[-1].first if len(deletions) >= limit else 1
+            _report_missing(sources, changes, prefix, first, revision)
 
     try:
         search_segments(sources, search)
@@ -295,10 +334,11 @@ def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision
     versions = list(found)
     times: dict[int, int] = {}
 
-    def search(source: BackupSource) -> None:
+    def search(changes: StoredChanges) -> None:
         deadline = time.monotonic() + LOOK_BACK_S
-        for stored in reversed(source.history.branches()[-1]):
-            history = History(source.store_of(stored), stored.usable_segments)
+        versions[:] = found
+        for store, segments in changes.runs():
+            history = History(store, segments)
             if len(versions) < limit and time.monotonic() < deadline:
                 before = versions[-1].revision if versions else revision + 1
                 older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
@@ -306,6 +346,8 @@ def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision
                 if older.ended_ms:
                     sources.output.note("past.looked-back", time=time_text(older.ended_ms))
             times.update(history.times([version.revision for version in versions if version.revision not in times]))
+        first = versions[-1].revision if len(versions) >= limit else 1
+        _report_missing(sources, changes, key, first, found[-1].revision - 1 if found else revision)
 
     try:
         search_segments(sources, search)

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import groupby
 
+from balsad.balsadm.backup.changes.chain import Gap, gaps
 from balsad.balsadm.backup.changes.segment import Moment, Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.changes.store import ChangeStore
 from balsad.balsadm.backup.changes.times import time_of_revision
@@ -21,6 +23,34 @@ class Found:
 
     versions: list[Version] = field(default_factory=list)
     ended_ms: int = 0
+
+
+class StoredChanges:
+    """The segments of one history, combined from several timelines and targets."""
+
+    def __init__(self) -> None:
+        self._stores: dict[Segment, ChangeStore] = {}
+        self._damaged: list[Segment] = []
+
+    def add(self, store: ChangeStore, segments: Sequence[Segment], damaged: Sequence[Segment] = ()) -> bool:
+        """Add the segments with revisions that are still missing. Returns whether there were any."""
+        self._damaged += damaged
+        missing = gaps(self._stores, 1, max((segment.last for segment in segments), default=0))
+        count = len(self._stores)
+        for segment in segments:
+            if any(gap.first <= segment.last and segment.first <= gap.last for gap in missing):
+                self._stores[segment] = store
+        return len(self._stores) > count
+
+    def runs(self) -> list[tuple[ChangeStore, list[Segment]]]:
+        """The segments, newest first, grouped by the store that has them. Neighbours may overlap."""
+        newest_first = sorted(self._stores, key=lambda segment: segment.last, reverse=True)
+        return [(store, list(run)) for store, run in groupby(newest_first, self._stores.__getitem__)]
+
+    def missing(self, first: int, last: int) -> list[Gap]:
+        """The revisions from `first` to `last` without an intact segment, except those before the oldest segment."""
+        oldest = min((segment.first for segment in (*self._stores, *self._damaged)), default=last + 1)
+        return gaps(self._stores, max(first, oldest), last)
 
 
 class History:

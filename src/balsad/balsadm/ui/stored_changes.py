@@ -11,7 +11,7 @@ from typing import Final
 from balsad.balsadm.backup.changes.segment import Segment, SegmentError, moments, whole_changes
 from balsad.balsadm.backup.changes.times import time_of_revision
 from balsad.balsadm.history.points import search_segments
-from balsad.balsadm.history.sources import BackupSource
+from balsad.balsadm.history.segments import StoredChanges
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange, change_kind
 from balsad.client.codec import decode
@@ -23,15 +23,13 @@ SEARCH_S: Final = 2.0
 
 def latest_changes(context: Context, prefix: bytes) -> list[KeyChange]:
     """Newest first; none if the cluster does not continue the stored history. Raises Problem."""
-    return search_segments(context.sources, lambda source: _latest_in(source, prefix)) or []
+    return search_segments(context.sources, lambda stored: _latest_in(stored, prefix)) or []
 
 
-def _latest_in(source: BackupSource, prefix: bytes) -> list[KeyChange]:
+def _latest_in(stored: StoredChanges, prefix: bytes) -> list[KeyChange]:
     deadline = time.monotonic() + SEARCH_S
     changes: list[KeyChange] = []
-    for timeline in reversed(source.history.branches()[-1]):
-        store = source.store_of(timeline)
-        newest_first = sorted(timeline.usable_segments, key=lambda segment: segment.last, reverse=True)
+    for store, newest_first in stored.runs():
         for segment, data in store.read_all(newest_first):
             # Segments overlap while they are being merged.
             before = changes[-1].revision if changes else segment.last + 1

@@ -130,6 +130,26 @@ def test_every_reader_finds_what_only_the_second_target_has(site: Site) -> None:
     assert run("backup", "verify", name).code == run("backup", "show", name).code == 0
 
 
+@pytest.mark.long
+def test_history_combines_the_targets_and_names_the_revisions_that_it_lacks(site: Site) -> None:
+    site.etcd.put("dir/a", "")
+    site.archive("early", site.first, site.second)
+    early_segments = list(site.second.glob(SEGMENT))
+    site.etcd.call(lambda client: client.delete("dir/a"))
+    late = site.archive("late", site.second)
+    last = site.etcd.put("key", "live")
+    site.etcd.call(lambda client: client.kv.compact(last))
+    for path in early_segments:
+        path.unlink()
+
+    assert [item["version"] for item in run("history", "key").json["result"]["versions"]] == [4, 3, 2]
+    assert [item["first_revision"] for item in run("history", "dir/").json["result"]["deletions"]] == [late - 1]
+    shutil.rmtree(site.second)
+    for name in ("key", "dir/"):
+        notes = balsadm("history", name).error
+        assert str(site.second) in notes and f"{late - 1} to {late}" in notes
+
+
 def test_the_health_report_and_the_recovery_sheet_lead_to_the_newer_target(site: Site) -> None:
     revision, context = site.archive("newer", site.second), guard_context()
     with closing(context.session):

@@ -95,7 +95,7 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
     with ignored("not-permitted"):
         found = context.session.call(state.deletions(prefix, limit + 1))
         if not when:
-            found = with_stored_deletions(context.sources, prefix, found, limit + 1)
+            found = with_stored_deletions(context.sources, prefix, found, limit + 1, state.revision)
     if not (deletions := found[:limit]):
         return False
     listed = [{"first_revision": item.first, "last_revision": item.last, "count": item.count} for item in deletions]

@@ -153,7 +153,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.is-plain": "no",
     "column.encrypted": "encrypted",
     "flag.unencrypted": "Store unencrypted data although the earlier backups are encrypted",
-    "finding.backup-copy-failing": "The second target {url} is not up to date: {reason}",
+    "finding.backup-copy-failing": "The second target {url} has a problem: {reason}",
     "finding.password-not-saved": "The password of {about} was not saved, so commands will ask for it and unattended backups would fail. `balsadm protect` saves it; or set `password-file` in the cluster file.",
     "finding.backup-access": "Backups would fail now. {reason}",
     "problem.backup-not-permitted": "These credentials cannot take a snapshot and watch all keys ({reason}). Backups need a user with the role root: pass --user root, or --cert and --key of a certificate whose common name is such a user.",

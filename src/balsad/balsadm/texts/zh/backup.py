@@ -153,7 +153,7 @@ TEXTS: Final[dict[str, str]] = {
     "backup.is-plain": "否",
     "column.encrypted": "已加密",
     "flag.unencrypted": "即使之前的备份已加密，也存储未加密的数据",
-    "finding.backup-copy-failing": "第二个备份目标 {url} 不是最新的：{reason}",
+    "finding.backup-copy-failing": "第二个备份目标 {url} 存在问题：{reason}",
     "finding.password-not-saved": "{about} 的密码未保存，因此命令会询问密码，无人值守的备份会失败。`balsadm protect` 会保存密码；也可以在集群文件中设置 `password-file`。",
     "finding.backup-access": "目前备份会失败。{reason}",
     "problem.backup-not-permitted": "这些凭据无法获取快照并监听所有键（{reason}）。备份需要具有 root 角色的用户：请使用 --user root，或用 --cert 和 --key 指定通用名称为此类用户的证书。",
