@@ -22,9 +22,7 @@ MAKE_DEMO = ("make", "-s", "demo", f"VENV={BIN.parent}", f"--old-file={BIN.paren
 @pytest.mark.long
 @pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
 def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, server):
-    command = (
-        MAKE_DEMO if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
-    )
+    command = MAKE_DEMO if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
     with running_demo(tmp_path, *command) as demo:
         settings = demo.run("etcdctl get --prefix /app/config/")
         assert "web-2" in demo.run("balsadm k8s ls pods -A")
