@@ -168,7 +168,7 @@ class DataGate:
 
     def advise_merge(self, hosts: Sequence[MemberHost]) -> None:
         """After the operation, say how to get back the keys that only a discarded history has."""
-        host_of = {host.name: host for host in hosts if not host.pod}
+        host_of = {host.name: host for host in hosts if supervisor_of(host).is_data_reachable_while_running}
         for loss in self._announced.keys:
             if (host := host_of.get(loss.members[0])) is None:
                 continue
