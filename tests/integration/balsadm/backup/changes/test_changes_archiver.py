@@ -176,8 +176,10 @@ def test_a_manual_restore_that_passed_the_stored_revision_starts_a_timeline(
         running.wait_for(events.BackupFinished)
         running.wait_until_stored(put_many(etcd, "key", "discarded", 10))
     abandoned = live_keys(etcd)
+    # The archiver's own requests add entries. A shorter log would show the restore before any event is compared.
+    log_length = etcd.call(lambda client: client.maintenance.status()).raftIndex
     copy_data(etcd, tmp_path / "copy", tmp_path / "data")
-    last = put_many(etcd, "key", "different", 30)  # Only the values differ.
+    last = put_many(etcd, "key", "different", 20 + log_length)  # Only the values differ.
     with archiving([etcd.endpoint], target, tmp_path, **options) as running:
         started = running.wait_for(events.TimelineStarted)
         running.wait_until_stored(last)
