@@ -147,11 +147,20 @@ def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms:
     return list(segments) if all(segment.time_ms < before_ms for segment in segments) else []
 
 
-def _expired_records(stored: StoredTimeline, before_ms: int) -> list[Record]:
-    """Those that describe the time before the first full backup that is still needed."""
+def expired_records(stored: StoredTimeline, removed: Collection[Segment], before_ms: int) -> list[Record]:
+    """Those that describe the time before the first full backup that is still needed.
+
+    `removed` are the segments that expire with them.
+    """
     if stored.backups:
         before_ms = max((base.time_ms for base in stored.bases if base.time_ms <= before_ms), default=0)
-    records: list[Record] = [*stored.observations, *stored.delays]
+    delays = list(stored.delays)
+    if stored.bases and len(removed) < len(stored.listed_segments):
+        # A merged segment can reach back to an older backup. Without its delays, their times would seem restorable.
+        oldest_backup_ms = min(base.time_ms for base in stored.bases)
+        unrestorable_until_ms = max([oldest_backup_ms, *(segment.time_ms for segment in removed)])
+        delays = [delay for delay in delays if delay.time_ms <= unrestorable_until_ms]
+    records: list[Record] = [*stored.observations, *delays]
     return [record for record in records if record.time_ms < before_ms]
 
 
@@ -163,5 +172,6 @@ def remove_expired_segments(
         if any(backup.name in unreadable for backup in stored.backups):
             continue
         store = open_for_writing(target, stored)
-        store.remove(expired_segments(history, stored, before_ms))
-        store.remove_records(_expired_records(stored, before_ms))
+        segments = expired_segments(history, stored, before_ms)
+        store.remove(segments)
+        store.remove_records(expired_records(stored, segments, before_ms))
