@@ -17,7 +17,7 @@ from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.scheduler import backup_cause
 from balsad.balsadm.backup.changes.segment import Moment, Segment
 from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
-from balsad.balsadm.backup.retention import Keep, expired_segments, kept
+from balsad.balsadm.backup.retention import Keep, expired_records, expired_segments, kept
 from balsad.balsadm.backup.timelines.catalog import (
     BackupEntry,
     Catalog,
@@ -456,3 +456,13 @@ def test_the_loss_of_a_new_timelines_only_backup_is_reported_at_once() -> None:
 
     assert not assess(history(waiting), 10, EPOCH_S + 5).findings
     assert [finding.id for finding in assess(history(lost), 10, EPOCH_S + 5).findings] == ["latest-not-restorable"]
+
+
+@pytest.mark.parametrize(("segments", "expires"), [([segment(11, 40, 30)], False), (SEGMENTS, True)])
+def test_a_delay_is_retained_as_long_as_its_segment(segments: list[Segment], expires: bool) -> None:
+    delay = Delay(ms(2), ms(8))
+    stored = timeline(1, [backup(10, 0), backup(35, 25)], segments, delays=(delay,))
+
+    removed = expired_segments(history(stored), stored, ms(28))
+
+    assert expired_records(stored, removed, ms(28)) == ([delay] if expires else [])
