@@ -200,6 +200,21 @@ MODULES: dict[str, str] = {
         "histories positions kept_data kept_evidence sampled_writes lost_writes remote_db auth_and_leases",
     ),
     **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.survey", "roster member_hosts cluster_client"),
+    "balsad.balsadm.survey.facts": "balsad.balsadm.survey.readings.cluster",
+    "balsad.balsadm.survey.evidence": "balsad.balsadm.survey.readings.host",
+    "balsad.balsadm.survey.conditions": "balsad.balsadm.survey.table.member_condition",
+    "balsad.balsadm.survey.host_evidence": "balsad.balsadm.survey.host_visits.examiner",
+    "balsad.balsadm.survey.obstacles": "balsad.balsadm.survey.host_visits.obstacles",
+    "balsad.balsadm.survey.cluster_client": "balsad.balsadm.cluster.cluster_client",
+    "balsad.balsadm.survey.data": "balsad.balsadm.survey.member_files",
+    **_moved_into(
+        "balsad.balsadm.survey.data", "balsad.balsadm.survey.write_loss", "kept_data kept_evidence lost_writes"
+    ),
+    **_moved_into(
+        "balsad.balsadm.survey",
+        "balsad.balsadm.survey.member_search",
+        "roster member_hosts configured missing_members rivals",
+    ),
     **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.base", "timing journal"),
     **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.hosts", "installed_program"),
     # balsadm: doctor
@@ -258,7 +273,7 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.backup.changes.scheduler:Keeper": "Scheduler",
     # balsadm: history
     # balsadm: repair
-    "balsad.balsadm.survey.cluster_client:Living": "ClusterClient",
+    "balsad.balsadm.cluster.cluster_client:Living": "ClusterClient",
     # balsadm: doctor
     "balsad.balsadm.hosts.model.host:noted_host": "balsad.balsadm.hosts.detection:configured_host",
     "balsad.balsadm.hosts.model.host:configured_host": "balsad.balsadm.hosts.detection:configured_host",
@@ -277,7 +292,7 @@ NAMES: dict[str, str] = {
     "balsad.balsadm.doctor.health:refuse_ended": "refuse_expired_certificates",
     "balsad.balsadm.doctor.health:first_facts": "initial_facts",
     "balsad.balsadm.doctor.machine:look": "inspect_machine",
-    "balsad.balsadm.survey.facts:AsideDir": "OldDataDir",
+    "balsad.balsadm.survey.readings.cluster:AsideDir": "OldDataDir",
     # balsadm: guard
     "balsad.balsadm.guard.history:Pace": "Timings",
     "balsad.balsadm.cli.monitoring.guard:stay": "balsad.balsadm.guard.daemon:serve",
@@ -315,20 +330,20 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         },
         "guard.history": {"Facts": "guard.history:ClusterView"},
         "guard.rules": {"Situation": "guard.rules:RuleInputs"},
-        "survey.data.histories": {"Verdict": "survey.data.histories:Match"},
+        "survey.member_files.histories": {"Verdict": "survey.member_files.histories:Match"},
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
-        "survey.data.lost_writes": {
-            name: f"survey.data.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
+        "survey.write_loss.lost_writes": {
+            name: f"survey.write_loss.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
         },
-        "survey.data.positions": {
-            **{name: f"survey.data.histories:{name}" for name in ("has_same_history", "covers_every_quorum")},
+        "survey.member_files.positions": {
+            **{name: f"survey.member_files.histories:{name}" for name in ("has_same_history", "covers_every_quorum")},
             "REVISIONS_AHEAD": "survey.copies.model:REVISIONS_AHEAD",
         },
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },
-        "operations.recover.survivors": {"read_survivor": "survey.data.positions:read_log_end"},
+        "operations.recover.survivors": {"read_survivor": "survey.member_files.positions:read_log_end"},
     }.items()
 }
 """A module that still has its released path -> old name -> `module:name`. Resolved on first use."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from balsad.balsadm.operations.recover.survivors import choose, commit_whole_log
-from balsad.balsadm.survey.data.positions import read_log_end
+from balsad.balsadm.survey.member_files.positions import read_log_end
 from balsad.server.storage import DataDir
 from balsad.sim.disk import SimDisk
 from balsad.sim.loop import Process

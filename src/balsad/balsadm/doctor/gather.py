@@ -10,8 +10,16 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import call_endpoint, run_concurrently, why_unreachable
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.evidence import HostAccess
-from balsad.balsadm.survey.facts import BackupFacts, CertificateFacts, Facts, KeyHash, MemberFacts, Unread, address
+from balsad.balsadm.survey.readings.cluster import (
+    BackupFacts,
+    CertificateFacts,
+    Facts,
+    KeyHash,
+    MemberFacts,
+    Unread,
+    address,
+)
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.base.load import PROBE_KEY
 from balsad.errors import RequestError
 

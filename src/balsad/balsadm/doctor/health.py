@@ -36,15 +36,15 @@ from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
 from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
-from balsad.balsadm.survey.evidence import DataState
-from balsad.balsadm.survey.facts import Facts, address, members_of
+from balsad.balsadm.survey.readings.cluster import Facts, address, members_of
+from balsad.balsadm.survey.readings.host import DataState
 from balsad.client.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.backup.timelines.health import BackupHealth
-    from balsad.balsadm.survey.cluster_client import ClusterClient
-    from balsad.balsadm.survey.host_evidence import Visit
+    from balsad.balsadm.cluster.cluster_client import ClusterClient
+    from balsad.balsadm.survey.host_visits.examiner import Visit
 
 _NO_SHELL: Final = "no-ssh"
 """balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""

@@ -18,9 +18,9 @@ from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.evidence import HostAccess
-from balsad.balsadm.survey.facts import CertificateFacts, Facts, MemberFacts, Unread
-from balsad.balsadm.survey.host_evidence import Visit
+from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, MemberFacts, Unread
+from balsad.balsadm.survey.readings.host import HostAccess
 
 
 def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output, *, is_requested: bool) -> Facts:

@@ -17,7 +17,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.doctor.gather import REQUEST_S
-from balsad.balsadm.survey.facts import CertificateFacts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, MemberFacts
 from balsad.balsadm.texts import Texts
 from balsad.base.tls.names import is_for_host
 

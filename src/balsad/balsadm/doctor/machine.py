@@ -9,7 +9,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.survey.facts import CronLine, MachineFacts, OldDataDir
+from balsad.balsadm.survey.readings.cluster import CronLine, MachineFacts, OldDataDir
 
 _TABLES: Final = ("etc/crontab", "etc/cron.d/*", "var/spool/cron/*", "var/spool/cron/crontabs/*")
 _STAMP: Final = re.compile(r"(\d{8})[-T]?\d{0,6}Z?$")

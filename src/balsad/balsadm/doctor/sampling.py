@@ -15,7 +15,7 @@ from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, r
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.store import open_store, store_path
 from balsad.balsadm.survey.cluster_survey import ClusterSurvey, Sources
-from balsad.balsadm.survey.facts import Facts, Unread
+from balsad.balsadm.survey.readings.cluster import Facts, Unread
 
 _SAMPLE_S: Final = 1.1
 """Long enough to notice a client that acts once a second. Anything suspicious extends it."""

@@ -10,6 +10,7 @@ from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.cluster.verdict import Health
@@ -25,9 +26,8 @@ from balsad.balsadm.invocation.context import Context, SilentContext, may_lose_w
 from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.survey.cluster_client import connect
-from balsad.balsadm.survey.facts import MemberFacts
-from balsad.balsadm.survey.member_hosts import inspect_member
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.errors import RequestError
 
 REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "target-option", "identity"))

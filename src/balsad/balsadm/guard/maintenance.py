@@ -15,6 +15,7 @@ from typing import Final
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.doctor.checks import Alerting, with_alerting
 from balsad.balsadm.guard.action_log import ActionLog, known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import Alert
@@ -24,7 +25,6 @@ from balsad.balsadm.guard.messages import action_text, problem_text
 from balsad.balsadm.guard.rules import DEFRAGMENTATION, SPACE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
-from balsad.balsadm.survey.cluster_client import connect
 
 _OPERATIONS: Final = {DEFRAGMENTATION: SPACE}
 """The kind of operation that an action runs, where it has another name."""

@@ -114,14 +114,6 @@ class Comparison:
         return not (self.ours.is_continued or self.theirs.is_continued)
 
 
-@dataclass(frozen=True, slots=True)
-class Unknown:
-    """In place of a reading or a comparison that could not be made."""
-
-    reason: str
-    needs_login: bool = False
-
-
 def compare(ours: KeySet, theirs: KeySet, *, merged: Container[bytes] = ()) -> Comparison:
     """By convention, `ours` is the cluster or the data that is kept. The rules are the same for both sides.
 

@@ -123,7 +123,7 @@ def _start_obstacle(server: EtcdServer) -> Problem | None:
 
 def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:
     """The member list of its database; empty if that cannot be read."""
-    from balsad.balsadm.survey.data.positions import read_stored_members
+    from balsad.balsadm.survey.member_files.positions import read_stored_members
 
     return read_stored_members(server.data_dir)
 

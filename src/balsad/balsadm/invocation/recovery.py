@@ -28,13 +28,13 @@ from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
+from balsad.balsadm.operations.settling import settle_declined
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
-from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.copies.settling import settle_declined
-from balsad.balsadm.survey.evidence import HostAccess
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
 from balsad.balsadm.survey.table.blockers import after_failed_start
+from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")

@@ -6,14 +6,15 @@ import os
 from contextlib import ExitStack
 from dataclasses import replace
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.survey.cluster_client import connect
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, take_survey
-from balsad.balsadm.survey.facts import Facts
+from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
@@ -42,7 +43,7 @@ def fetch_server_data(files: ExitStack, sources: Sources, name: str) -> str | No
 def _save_snapshot(sources: Sources, name: str, endpoint: str, path: str) -> None:
     cluster = connect(sources.session, may_be_down=True)
     status = cluster.at(endpoint, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
-    cluster.save(MemberStatus(Member(name=name), endpoint=endpoint, status=status), path)
+    save_snapshot(cluster, MemberStatus(Member(name=name), endpoint=endpoint, status=status), path)
 
 
 def _find_server(sources: Sources, name: str) -> KnownMember | None:

@@ -29,16 +29,16 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.evidence import HostAccess
-from balsad.balsadm.survey.facts import Facts, MemberFacts, OpenRepair, Unread, address, members_of
-from balsad.balsadm.survey.missing_members import LOWERED_STATES, find_missing_members
-from balsad.balsadm.survey.rivals import with_members_ahead, with_rivals
+from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES, find_missing_members
+from balsad.balsadm.survey.member_search.rivals import with_members_ahead, with_rivals
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, OpenRepair, Unread, address, members_of
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.client.messages import Member
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.hosts.transport.interface import Refusal
-    from balsad.balsadm.survey.host_evidence import Visit
+    from balsad.balsadm.survey.host_visits.examiner import Visit
 
 _NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
 """Problems after which the members are looked for elsewhere."""
@@ -201,9 +201,9 @@ def find_members(sources: Sources, depth: Depth) -> Membership:
     recorded = next(reversed(session.recorded), Membership())
     if not _reads_roster(session, depth):
         return recorded
-    from balsad.balsadm.survey.cluster_client import ClusterClient
-    from balsad.balsadm.survey.configured import configured_members
-    from balsad.balsadm.survey.roster import take_roster
+    from balsad.balsadm.cluster.cluster_client import ClusterClient
+    from balsad.balsadm.survey.member_search.configured import configured_members
+    from balsad.balsadm.survey.member_search.roster import take_roster
 
     _announce(sources, depth, session.connection.endpoints)
     with suppress(Problem, OSError):
@@ -357,7 +357,7 @@ def _visit_hosts(sources: Sources, facts: Facts, statuses: Sequence[MemberStatus
     from balsad.balsadm.hosts.inspection import start_of, surveying_once
     from balsad.balsadm.hosts.transport.machine import on_all
     from balsad.balsadm.hosts.transport.ssh import ssh_to
-    from balsad.balsadm.survey.host_evidence import HostExaminer, closed_peer_port, with_skipped_entries
+    from balsad.balsadm.survey.host_visits.examiner import HostExaminer, closed_peer_port, with_skipped_entries
 
     session = sources.session
     cluster_id = next((f"{status.cluster_id:x}" for status in statuses if status.cluster_id), "")

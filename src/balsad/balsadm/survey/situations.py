@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Final
 
-from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.facts import Facts
+from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table import blockers, members, sources
 from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost
 from balsad.balsadm.survey.table.case import Case
+from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import Question, Situation
 from balsad.balsadm.survey.table.situation import SituationId as Id
 

@@ -16,7 +16,7 @@ from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
 from balsad.balsadm.cluster.verdict import ClusterState, Health
-from balsad.balsadm.survey.missing_members import LOWERED_STATES
+from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.layout import card, clock, day_and_time, findings, grouped, notice, sub, table
 from balsad.balsadm.ui.markup import Child, Markup, join, sentence, tag

@@ -19,6 +19,7 @@ import pytest
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import data_transfer
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -32,8 +33,7 @@ from balsad.balsadm.operations.engine.leftovers import Leftover
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
 from balsad.errors import MemberNotFoundError, RequestError

@@ -14,8 +14,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import run_concurrently
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of

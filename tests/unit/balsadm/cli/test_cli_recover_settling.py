@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.invocation.recovery import Recovery
-from balsad.balsadm.survey.conditions import Answers
+from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import Situation, SituationId
 
 

@@ -16,8 +16,7 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.machine import inspect_machine
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
-from balsad.balsadm.survey.facts import (
+from balsad.balsadm.survey.readings.cluster import (
     BackupFacts,
     CertificateFacts,
     CronLine,
@@ -28,6 +27,7 @@ from balsad.balsadm.survey.facts import (
     OpenRepair,
     Unread,
 )
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.sample_builder import SHORT, SLOW

@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.doctor.gather import Gatherer
-from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.texts import Texts
 from balsad.client import Client
 from balsad.client.loops import SmallLoop

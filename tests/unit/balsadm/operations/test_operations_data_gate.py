@@ -3,7 +3,7 @@
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.data_gate import _without_log
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.positions import DataPosition
 
 
 def test_a_member_that_a_log_lists_without_a_name_has_the_name_of_its_host():

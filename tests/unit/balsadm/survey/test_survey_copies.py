@@ -15,8 +15,8 @@ from balsad.balsadm.survey.copies.packed import is_worth_opening
 from balsad.balsadm.survey.copies.reading import is_from_repair, is_placed_by_repair, worth_reading
 from balsad.balsadm.survey.copies.relations import relate
 from balsad.balsadm.survey.copies.screen import Screening, Sign, count_discarded, find_sign, unapplied_writes
-from balsad.balsadm.survey.data.histories import Match, Sampled
-from balsad.balsadm.survey.data.positions import DataPosition, read_log_end
+from balsad.balsadm.survey.member_files.histories import Match, Sampled
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_log_end
 from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated, ranked
 from balsad.server.env.real import real_env
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest

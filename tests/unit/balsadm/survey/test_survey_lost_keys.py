@@ -4,11 +4,11 @@ from dataclasses import replace
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.kept_data import KeptCluster, KeptLog, KeptSnapshot, SnapshotMark
-from balsad.balsadm.survey.data.lost_keys import ComparedKept, describe_loss, groups_to_compare
-from balsad.balsadm.survey.data.lost_writes import LossKind, LostWrites
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import KeptCluster, KeptLog, KeptSnapshot, SnapshotMark
+from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept, describe_loss, groups_to_compare
+from balsad.balsadm.survey.write_loss.lost_writes import LossKind, LostWrites
 from tests.kit.balsadm.key_histories import History
 
 MEMBER = DataPosition(

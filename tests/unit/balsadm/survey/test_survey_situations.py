@@ -9,22 +9,22 @@ from unittest.mock import Mock
 import pytest
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cli.diagnosis.doctor import say_state
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import ClusterState, Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.history.comparison import Unknown
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
-from balsad.balsadm.survey.conditions import Answers
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle, Rival
-from balsad.balsadm.survey.facts import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
 from balsad.balsadm.survey.table.blockers import after_failed_start
+from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import Question, SituationId
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member

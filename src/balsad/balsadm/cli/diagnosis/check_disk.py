@@ -10,6 +10,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import file_access
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -25,8 +26,7 @@ from balsad.balsadm.performance.disk_check import (
     measure,
     wal_directory,
 )
-from balsad.balsadm.survey.cluster_client import connect
-from balsad.balsadm.survey.member_hosts import inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 
 _PERCENTILES: Final = {"p50": 50, "p99": 99, "p999": 99.9, "max": 100}
 

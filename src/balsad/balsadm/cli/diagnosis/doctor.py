@@ -16,9 +16,9 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.conditions import Answers, Condition
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
 from balsad.balsadm.survey.table.case import Case
+from balsad.balsadm.survey.table.member_condition import Answers, Condition
 
 _STATE_COLORS: Final = {
     ClusterState.HEALTHY: Color.GOOD,

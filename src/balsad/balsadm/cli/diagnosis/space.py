@@ -11,6 +11,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import UnreachableError
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.contents import Share, shares
@@ -24,8 +25,7 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import connect
-from balsad.balsadm.survey.member_hosts import inspect_member, list_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9

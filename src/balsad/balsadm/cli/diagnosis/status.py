@@ -18,7 +18,7 @@ from balsad.balsadm.doctor.health import Report, summarize
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.terminal import Color, Colored
-from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.ctl.go_text import humanize_bytes
 
 WATCH_S: Final = 2.0

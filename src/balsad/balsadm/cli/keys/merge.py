@@ -16,7 +16,7 @@ from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.merge import Merge
-from balsad.balsadm.survey.copies.settling import settle_merged
+from balsad.balsadm.operations.settling import settle_merged
 from balsad.ctl.go_text import bytes_of
 
 _SHOWN: Final = 10

@@ -15,6 +15,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import make_runner, start
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
@@ -25,8 +26,7 @@ from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.certs.loaded_ca import outdated_cas
 from balsad.balsadm.operations.certs.renewal import CertificatesGoal, Renewal, RenewalPlan, Replacement
 from balsad.balsadm.operations.engine.runner import interrupted_operation
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
-from balsad.balsadm.survey.member_hosts import inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 
 
 def list_all(context: Context) -> None:

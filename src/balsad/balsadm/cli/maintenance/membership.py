@@ -9,6 +9,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cli.setup.clusters import require_new_name, require_valid_name
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.config import cluster_file as config
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
@@ -17,7 +18,6 @@ from balsad.balsadm.operations.membership.addresses import parse_address, parse_
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan, check_plan, parse_hosts
 from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan_move
 from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 
 
 def add(context: Context) -> None:

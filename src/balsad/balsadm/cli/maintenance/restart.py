@@ -8,13 +8,13 @@ from functools import partial
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import start
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.hosts.installed_program import require_not_newer
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.restart.restart import RestartGoal, RollingRestart, plan_restart
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
 from balsad.balsadm.operations.upgrade.records import upgraded_to
-from balsad.balsadm.survey.cluster_client import connect
 
 
 def run(context: Context) -> None:

@@ -11,6 +11,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import file_access, start
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
@@ -22,7 +23,6 @@ from balsad.balsadm.operations.upgrade.release import load_release, named_releas
 from balsad.balsadm.operations.upgrade.rollback import plan_rollback
 from balsad.balsadm.operations.upgrade.rollout import Rollout
 from balsad.balsadm.operations.upgrade.survey import lowest_series, survey
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 
 
 def run(context: Context) -> None:

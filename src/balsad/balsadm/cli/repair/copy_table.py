@@ -11,7 +11,7 @@ from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import describe_keys, group_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.copies.model import DataCopy, Relation
-from balsad.balsadm.survey.facts import Facts
+from balsad.balsadm.survey.readings.cluster import Facts
 
 _PREFIXES_MAX: Final = 20
 _SETTLED_NAMES_MAX: Final = 3

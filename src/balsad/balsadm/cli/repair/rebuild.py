@@ -18,6 +18,7 @@ from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
 from balsad.balsadm.cli.repair.damaged_data import salvage_member
 from balsad.balsadm.cli.repair.reporting import say_backups
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.data_dir import data_dir_of
@@ -44,7 +45,6 @@ from balsad.balsadm.operations.recover.rebuild import (
 )
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.succession import reached_revision
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 
 
 def quorum(context: Context) -> None:

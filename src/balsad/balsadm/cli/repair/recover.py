@@ -17,6 +17,7 @@ from balsad.balsadm.base.times import parse_duration, parse_past_time
 from balsad.balsadm.cli.diagnosis.space import advise_on_compaction, advising_if_stopped, report_contents
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import file_access, make_runner, start
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden, report_removed_pods
@@ -55,9 +56,8 @@ from balsad.balsadm.operations.recover.replace_member import (
     reinstall_commands,
 )
 from balsad.balsadm.operations.upgrade.records import upgraded_to
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
 from balsad.balsadm.survey.logs.member_log import diagnose_member
-from balsad.balsadm.survey.member_hosts import (
+from balsad.balsadm.survey.member_search.member_hosts import (
     has_data,
     list_members,
 )

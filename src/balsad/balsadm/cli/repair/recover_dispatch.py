@@ -24,10 +24,10 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.conditions import Answers
-from balsad.balsadm.survey.evidence import HostAccess
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate, RecoverMember
+from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
 _NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)

@@ -122,7 +122,7 @@ def _find_on_hosts(context: Context) -> Membership:
 
 def _refuse_two_clusters(context: Context) -> None:
     """Also names the endpoints that do not respond, because the saved ones are those that the members advertise."""
-    from balsad.balsadm.survey.cluster_client import connect
+    from balsad.balsadm.cluster.cluster_client import connect
 
     endpoints = context.session.client.endpoints
     if len(endpoints) < 2:

@@ -15,7 +15,7 @@ from balsad.balsadm.doctor.checks import availability, certificates, members, re
 from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
 from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
-from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
 
 METRICS: Final = "metrics"

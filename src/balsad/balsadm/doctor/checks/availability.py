@@ -8,8 +8,8 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence
-from balsad.balsadm.survey.facts import Facts, MemberFacts, address
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, address
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.table.blockers import url_test_command
 from balsad.balsadm.survey.table.copy_order import ranked
 

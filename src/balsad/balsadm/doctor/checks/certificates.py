@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import Facts, Finding
 
 
 def ca_expiry(facts: Facts) -> Iterator[Finding]:

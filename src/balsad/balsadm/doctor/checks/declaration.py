@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Flag, auto
 from typing import Final
 
-from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import Facts, Finding
 
 ERROR: Final = "error"
 WARNING: Final = "warning"

@@ -12,7 +12,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.availability import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
-from balsad.balsadm.survey.facts import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts, address, is_loopback, urls_of
 from balsad.balsadm.survey.table.blockers import url_test_command
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.survey.copies.model import CopyKind
-from balsad.balsadm.survey.facts import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
 
 _HOUR_S: Final = 3600

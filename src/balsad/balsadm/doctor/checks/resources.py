@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
-from balsad.balsadm.survey.facts import Facts, Finding, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
 
 _RECOVER: Final = "balsadm recover space"
 _DAY_S: Final = 86400.0

@@ -7,7 +7,7 @@ from datetime import date
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.survey.facts import CertificateFacts, Facts, Finding, is_loopback
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding, is_loopback
 
 if TYPE_CHECKING:
     from ipaddress import IPv4Address, IPv6Address

@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -40,8 +41,7 @@ from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.positions import read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -20,6 +20,7 @@ from cryptography import x509
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import WaitExpired
 from balsad.balsadm.cluster.connection import make_client
 from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -45,8 +46,7 @@ from balsad.balsadm.operations.engine.intent import TIMEOUT_S, Intent, MemberCha
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step
-from balsad.balsadm.survey.cluster_client import WaitExpired
-from balsad.balsadm.survey.member_hosts import inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
 

@@ -8,13 +8,13 @@ from typing import Final
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner
 from balsad.balsadm.operations.engine.lease_lock import LeaseLock
 from balsad.balsadm.operations.engine.lock import attempt_release
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 LOCKED: Final = "locked_hosts"
 """The journal fact with the hosts whose locks the operation took."""

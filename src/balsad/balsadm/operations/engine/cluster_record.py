@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 
 

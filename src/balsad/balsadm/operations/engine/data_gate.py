@@ -23,6 +23,7 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.history.comparison import KeySet
@@ -34,14 +35,13 @@ from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys, say_lost_keys
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.copies.reading import name_of_path
-from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.kept_data import Kept
-from balsad.balsadm.survey.data.kept_evidence import examine_cluster
-from balsad.balsadm.survey.data.lost_keys import ComparedKept
-from balsad.balsadm.survey.data.lost_writes import Bound, LossKind, LostWrites, V2Loss
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
+from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept
+from balsad.balsadm.survey.write_loss.lost_writes import Bound, LossKind, LostWrites, V2Loss
 
 LOST_WRITES: Final = "lost_writes"
 """The journal fact with the confirmed statement, and the field of the JSON result."""

@@ -6,18 +6,18 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
-from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.kept_data import Kept
-from balsad.balsadm.survey.data.lost_keys import describe_loss, groups_to_compare
-from balsad.balsadm.survey.data.lost_writes import KeyLoss
-from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.data.stored_keys import read_applied_keys, read_member_keys
+from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
+from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare
+from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.errors import RequestError
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health, quorum_of
@@ -19,7 +20,6 @@ from balsad.balsadm.hosts.detection import require_lasting, supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

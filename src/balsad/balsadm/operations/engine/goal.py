@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -21,8 +22,7 @@ from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.intent import Baseline, known_member, observe_process
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import has_data, inspect_member
+from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_member
 
 P = TypeVar("P")
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -19,7 +20,6 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 TIMEOUT_S: Final = 300.0
 

@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient, WaitExpired
 from balsad.balsadm.hosts.data_transfer import data_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption
-from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient, WaitExpired
 
 _EMPTY_BYTES: Final = 128 << 20
 """A member that has received nothing has up to two preallocated WAL segments."""

@@ -15,9 +15,9 @@ from contextlib import suppress
 from typing import Any, Final
 
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID
 from balsad.client.client import Client
 from balsad.client.loops import sleep
 from balsad.errors import LeaseExistError, LeaseNotFoundError, RequestError

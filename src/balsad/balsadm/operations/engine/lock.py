@@ -26,12 +26,12 @@ from typing import Protocol
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
 from balsad.balsadm.operations.engine.lease_lock import LeaseLock
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 class OvertakenError(LockedError):

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -17,7 +18,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import CorruptError, NoSpaceError, RequestError
 
 

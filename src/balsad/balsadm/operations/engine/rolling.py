@@ -22,11 +22,13 @@ from functools import partial
 from typing import ClassVar, Final, TypeVar
 
 from balsad.balsadm.backup.drill import Drill
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.backup.source import LiveHash
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import require_content
@@ -40,7 +42,6 @@ from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Step
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.errors import CompactedError, RequestError
 
 P = TypeVar("P")
@@ -188,7 +189,7 @@ class RollingOperation(Operation[P]):
         """Save a follower's snapshot, restore it in a scratch directory, and compare its hash with the leader's."""
         members, path = self.await_ready(), self.journal.path(BACKUP)
         source, leader = members[0], members[-1]
-        self.cluster.save(source, path)
+        save_snapshot(self.cluster, source, path)
 
         def leader_hash() -> LiveHash | None:
             with suppress(CompactedError):

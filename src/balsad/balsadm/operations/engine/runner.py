@@ -38,6 +38,7 @@ from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.commands import operation_kinds
@@ -73,8 +74,7 @@ from balsad.balsadm.operations.engine.steps import (
 )
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.steps import StepProgress
-from balsad.balsadm.survey.cluster_client import ClusterClient, connect
-from balsad.balsadm.survey.member_hosts import has_data
+from balsad.balsadm.survey.member_search.member_hosts import has_data
 
 P = TypeVar("P")
 _BASELINE: Final = "baseline"

@@ -16,10 +16,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
 from balsad.balsadm.output.progress import Advance, stage
-from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.client.client import Client
 from balsad.client.messages import HashKVResponse, KeyValue
 from balsad.errors import CompactedError, RequestError

@@ -24,6 +24,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -34,7 +35,6 @@ from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.texts import Note
 
 P = TypeVar("P")

@@ -17,6 +17,7 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
 from balsad.balsadm.cluster.session import ClusterSession
@@ -31,7 +32,6 @@ from balsad.balsadm.operations.engine.goal import FinalState
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 
 _FULL_SHARE: Final = 0.95

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, log_in
 from balsad.balsadm.cluster.session import ClusterSession
@@ -58,8 +59,7 @@ from balsad.balsadm.operations.membership.installation import (
     report_installation,
 )
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotLearnerError

@@ -13,9 +13,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import WaitExpired
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -45,8 +47,7 @@ from balsad.balsadm.operations.membership.certificates import (
 )
 from balsad.balsadm.operations.membership.change import MembershipChange, require_unused, working_endpoints
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import WaitExpired
-from balsad.balsadm.survey.member_hosts import (
+from balsad.balsadm.survey.member_search.member_hosts import (
     has_data,
     inspect_member,
     refuse_host_of_another,
@@ -233,7 +234,7 @@ class MoveMember(MembershipChange[MovePlan]):
         )
 
     def _save_snapshot(self) -> None:
-        self.cluster.save(self.cluster.leader(), self.journal.path(BACKUP))
+        save_snapshot(self.cluster, self.cluster.leader(), self.journal.path(BACKUP))
 
     def _restart(self) -> None:
         plan = self.plan

@@ -10,8 +10,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
@@ -33,9 +35,8 @@ from balsad.balsadm.operations.membership.change import (
     working_endpoints,
 )
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import connect
 from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, take_survey
-from balsad.balsadm.survey.member_hosts import inspect_member, refuse_host_of_another, select_member
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note
 
@@ -196,7 +197,7 @@ class RemoveMember(MembershipChange[RemovePlan]):
         return Outcome(result=result, sentences=(done, tolerance_note(plan.voters)))
 
     def _save_snapshot(self) -> None:
-        self.cluster.save(self.cluster.leader(), self.journal.path(BACKUP))
+        save_snapshot(self.cluster, self.cluster.leader(), self.journal.path(BACKUP))
 
     def _remove(self) -> None:
         plan = self.plan

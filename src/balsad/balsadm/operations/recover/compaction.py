@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import log_in
 from balsad.balsadm.operations.engine.steps import Action
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import CompactedError
 
 

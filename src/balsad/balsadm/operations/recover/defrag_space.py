@@ -19,7 +19,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.member_hosts import inspect_member
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.storage import schema
 

@@ -10,7 +10,7 @@ from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.survey.data.positions import read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 
 
 def refuse_distribution(members: Sequence[Installation], *, export: str, chosen: str, responding: str) -> None:

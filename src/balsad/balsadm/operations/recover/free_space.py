@@ -17,9 +17,11 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
@@ -31,7 +33,6 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.recover.defrag_space import require_room
-from balsad.balsadm.survey.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.texts import Note
 from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError, RequestError
@@ -83,7 +84,7 @@ def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
     """Save the snapshot of a voter, if possible a follower, and return that member. Raises Problem."""
     voters = [member for member in cluster.probe() if is_in_quorum(member) and member.role == "follower"]
     source = voters[0] if voters else cluster.leader()
-    cluster.save(source, path)
+    save_snapshot(cluster, source, path)
     return source
 
 

@@ -7,6 +7,7 @@ from contextlib import suppress
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
@@ -26,9 +27,8 @@ from balsad.balsadm.operations.recover.replace_member import (
     reinstall_commands,
 )
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.positions import read_positions
-from balsad.balsadm.survey.member_hosts import (
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_search.member_hosts import (
     inspect_member,
     refuse_host_of_another,
     report_data_dir,

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.texts import Note
 
 

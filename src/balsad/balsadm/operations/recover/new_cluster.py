@@ -25,6 +25,7 @@ from balsad.balsadm.base.journal import END, Journal, OutdatedError
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import is_scratch_file
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.comparison import KeySet
@@ -64,14 +65,18 @@ from balsad.balsadm.operations.recover.v2_data import (
     record_kept,
     supports_v2,
 )
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
-from balsad.balsadm.survey.data.histories import Sampled, has_same_history
-from balsad.balsadm.survey.data.kept_data import Kept, KeptLog, SnapshotMark
-from balsad.balsadm.survey.data.kept_evidence import examine_snapshot, read_mark, with_earlier_members, with_samples
-from balsad.balsadm.survey.data.lost_writes import V2Loss
-from balsad.balsadm.survey.data.positions import DataPosition, read_copy, read_positions
-from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_file, look_up_on_host
+from balsad.balsadm.survey.member_files.histories import Sampled, has_same_history
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy, read_positions
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file, look_up_on_host
+from balsad.balsadm.survey.write_loss.kept_data import Kept, KeptLog, SnapshotMark
+from balsad.balsadm.survey.write_loss.kept_evidence import (
+    examine_snapshot,
+    read_mark,
+    with_earlier_members,
+    with_samples,
+)
+from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.balsadm.texts import Note
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.offline.db_file import open_view

@@ -28,9 +28,9 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
-from balsad.balsadm.survey.data.auth_and_leases import LOCK_IDS
-from balsad.balsadm.survey.data.positions import stored_members
-from balsad.balsadm.survey.data.remote_db import read_db
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
+from balsad.balsadm.survey.member_files.positions import stored_members
+from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.server.membership import Version
 from balsad.server.offline.db_file import last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets

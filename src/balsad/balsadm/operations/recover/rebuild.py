@@ -22,6 +22,7 @@ from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -49,9 +50,8 @@ from balsad.balsadm.operations.recover.source_choice import show_logs, verified_
 from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import has_data, report_data_dir
-from balsad.balsadm.survey.roster import Roster, take_roster
+from balsad.balsadm.survey.member_search.member_hosts import has_data, report_data_dir
+from balsad.balsadm.survey.member_search.roster import Roster, take_roster
 from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.client.messages import Member
 from balsad.errors import RequestError

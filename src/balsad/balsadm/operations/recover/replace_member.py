@@ -20,6 +20,7 @@ from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
@@ -39,7 +40,7 @@ from balsad.balsadm.operations.engine.joining import await_data, free_replayed_h
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
-from balsad.balsadm.survey.member_hosts import select_member
+from balsad.balsadm.survey.member_search.member_hosts import select_member
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
@@ -247,7 +248,7 @@ class ReplaceMember(Operation[MemberPlan]):
         members = self.runtime.pass_gate(Disruption(name=plan.member, member_id=plan.old_id))
         others = [member for member in members if plan.old_id != member.member.ID and not member.member.isLearner]
         source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role != "leader"))
-        self.cluster.save(source, self.journal.path(BACKUP))
+        save_snapshot(self.cluster, source, self.journal.path(BACKUP))
 
     def _stop(self) -> None:
         """What could not be checked while the member ran is checked before it is removed."""

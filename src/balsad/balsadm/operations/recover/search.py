@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership, former_addresses, newest
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -21,7 +22,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, Survivor, choose, db_of, survey
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 HostSettings = Callable[[str], Mapping[str, str]]
 

@@ -9,8 +9,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -21,7 +23,6 @@ from balsad.balsadm.operations.recover.new_data import storage_version
 from balsad.balsadm.operations.recover.search import HostSearch
 from balsad.balsadm.operations.recover.survivors import Survivor
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
@@ -71,7 +72,7 @@ def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membershi
             status = cluster.at(url, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
             if status.header.cluster_id == log.cluster_id:
                 path = os.path.join(scratch, "db")
-                cluster.save(MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
+                save_snapshot(cluster, MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
                 verify_source(path, log.name)
                 search.data_versions[log.name] = storage_version(path)
                 if log.is_reported:  # its files are unchecked, and may not outlast the stop

@@ -7,14 +7,14 @@ from collections.abc import Collection, Sequence
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.runner import interrupted_operation, run_action
 from balsad.balsadm.operations.engine.steps import Action
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import has_data
+from balsad.balsadm.survey.member_search.member_hosts import has_data
 
 
 def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Collection[str]) -> None:

@@ -16,13 +16,13 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_
 from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.client.client import Client
 from balsad.errors import RequestError
 

@@ -12,12 +12,12 @@ from contextlib import closing
 from typing import Final, TypeAlias
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.machine import FilesInUse
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.histories import has_same_history
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
 from balsad.server.storage import Wal, WalOptions, WalSnapshot

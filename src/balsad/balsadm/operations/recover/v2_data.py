@@ -14,9 +14,9 @@ from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.balsadm.operations.recover.new_data import series_on_host
-from balsad.balsadm.survey.data.histories import has_same_history
-from balsad.balsadm.survey.data.lost_writes import V2Loss
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 
 KEPT_V2: Final = "v2.json"
 """Beside the journal: the v2 tree that the members' archives contain, if any."""

@@ -8,6 +8,7 @@ from functools import partial
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.evidence import NotInstalled
@@ -24,8 +25,7 @@ from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, a
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import has_data, inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_members
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
 

@@ -12,6 +12,7 @@ from urllib.parse import quote as quote_url
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import membership_of
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
@@ -28,7 +29,6 @@ from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, rea
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.errors import RequestError
 from balsad.server.config.versions import level_for
 

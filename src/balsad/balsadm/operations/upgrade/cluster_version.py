@@ -9,9 +9,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final
 
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.client.messages import DowngradeRequest
 from balsad.errors import DowngradeInProcessError, InvalidDowngradeTargetVersionError
 

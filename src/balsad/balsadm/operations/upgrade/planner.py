@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
@@ -20,7 +21,6 @@ from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_obstacles
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 def select(members: Sequence[SurveyedMember], names: Sequence[str]) -> list[SurveyedMember]:

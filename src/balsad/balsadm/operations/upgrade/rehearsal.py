@@ -22,10 +22,10 @@ import yaml
 from balsad.balsadm.backup.drill import restore
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import LONG_S, BlockingClient
 from balsad.balsadm.hosts.model.release import Release, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
 from balsad.balsadm.operations.engine.rolling import VerifiedBackup
-from balsad.balsadm.survey.cluster_client import LONG_S, BlockingClient
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError

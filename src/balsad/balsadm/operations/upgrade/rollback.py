@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import is_reversible
 from balsad.balsadm.hosts.model.release import series_name
@@ -28,7 +29,6 @@ from balsad.balsadm.operations.upgrade.translation import (
     find_obstacles,
 )
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
 
 
 def plan_rollback(

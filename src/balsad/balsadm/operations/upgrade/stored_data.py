@@ -13,12 +13,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.v2_keys import fetch_v2_files
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.cluster_client import ClusterClient
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import V2Content, find_v2_content
@@ -53,7 +54,7 @@ def read_stored_state(cluster: ClusterClient, member: MemberStatus, scratch: str
     """Download the member's own db. Raises Problem, RequestError, OSError."""
     with tempfile.TemporaryDirectory(dir=scratch) as directory:
         path = os.path.join(directory, "db")
-        cluster.save(member, path)
+        save_snapshot(cluster, member, path)
         try:
             with open_buckets(path) as buckets:
                 rows = buckets.scan(schema.MEMBERS, b"", None)

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -16,8 +17,7 @@ from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.upgrade.translation import LEVEL
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.member_hosts import inspect_members
+from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 from balsad.errors import RequestError
 
 

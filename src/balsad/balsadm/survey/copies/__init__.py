@@ -7,5 +7,5 @@ reading.py     reads servers, old data directories and snapshots; backups.py, th
 current.py     reads the data with which the copies are compared
 screen.py      decides which copies are compared; pure
 relations.py   decides what a comparison means; pure
-settling.py    records on the hosts that the operator has declined or merged a copy; choices.py, on this machine
+choices.py     this machine's record of the copies that the operator has declined or merged
 """

@@ -15,11 +15,11 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.history.comparison import KeySet, Unknown, compare
+from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Sources
-from balsad.balsadm.survey.conditions import Condition
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline, stored_timelines
 from balsad.balsadm.survey.copies.current import Current, read_server_keys
@@ -29,14 +29,15 @@ from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import is_covered, relate
 from balsad.balsadm.survey.copies.screen import Screening, Sign
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, has_same_history
-from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.data.sampled_writes import look_up_on_host
-from balsad.balsadm.survey.evidence import Rival
-from balsad.balsadm.survey.facts import Facts
-from balsad.balsadm.survey.host_evidence import Visit
+from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, has_same_history
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.case import names_of
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_leftover, is_outdated, ranked
+from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.sources import needs_new_cluster
 
 

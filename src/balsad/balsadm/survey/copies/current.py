@@ -10,26 +10,27 @@ from dataclasses import replace
 from functools import cached_property
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.history.comparison import KeySet, Unknown
+from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.conditions import Condition
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.choices import EXPORTED, read_choice
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.data.histories import Sampled
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions
-from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_member, look_up_on_host
-from balsad.balsadm.survey.data.stored_keys import read_member_keys
-from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.member_files.histories import Sampled
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_member, look_up_on_host
+from balsad.balsadm.survey.member_files.stored_keys import read_member_keys
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.case import INTACT, names_of
+from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.sources import needs_new_cluster
 from balsad.errors import PermissionDeniedError, UserEmptyError
 

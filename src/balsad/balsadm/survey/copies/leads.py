@@ -15,7 +15,7 @@ from balsad.balsadm.hosts.local_clusters import InstalledMember
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.survey.facts import Facts, address
+from balsad.balsadm.survey.readings.cluster import Facts, address
 
 _LEADS_MAX: Final = 12
 

@@ -8,9 +8,10 @@ from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from balsad.balsadm.history.comparison import Comparison, Unknown
+    from balsad.balsadm.base.unknown import Unknown
+    from balsad.balsadm.history.comparison import Comparison
     from balsad.balsadm.hosts.data_origin import DataOrigin
-    from balsad.balsadm.survey.data.positions import DataPosition
+    from balsad.balsadm.survey.member_files.positions import DataPosition
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 """By how much a rebuild or a restore raises the revision."""

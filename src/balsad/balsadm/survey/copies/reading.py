@@ -20,9 +20,13 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, fetched
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
-from balsad.balsadm.survey.data.positions import DataPosition, read_stored
-from balsad.balsadm.survey.data.sampled_writes import Sample, read_sample
-from balsad.balsadm.survey.data.stored_keys import read_snapshot_keys, salvage_directory_keys, salvage_member_keys
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_stored
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
+from balsad.balsadm.survey.member_files.stored_keys import (
+    read_snapshot_keys,
+    salvage_directory_keys,
+    salvage_member_keys,
+)
 
 _PER_DIRECTORY: Final = 2
 _PER_GROUP: Final = 4

@@ -18,7 +18,7 @@ from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.screen import Screening, Sign, find_contradiction, find_sign, predates
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
 
 

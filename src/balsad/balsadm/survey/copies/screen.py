@@ -11,8 +11,8 @@ from enum import Enum, auto
 
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
-from balsad.balsadm.survey.data.histories import Match, Sampled, compare_logs, have_one_revision_count
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, have_one_revision_count
+from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
 
 

@@ -8,26 +8,27 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.history.comparison import KeySet, Unknown
+from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.hosts.data_origin import DataOrigin, read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing, SkipReason, StoredFile, list_copies
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, on_all
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
-from balsad.balsadm.survey.conditions import Answers, Condition
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.leads import follow_leads, former_members, initial_members, peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.data.positions import read_positions
-from balsad.balsadm.survey.evidence import DataState
-from balsad.balsadm.survey.facts import Facts, MemberFacts, Unread, address
-from balsad.balsadm.survey.host_evidence import Visit
-from balsad.balsadm.survey.rivals import with_rivals
+from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_search.rivals import with_rivals
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, Unread, address
+from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.case import INTACT, Case, names_of
+from balsad.balsadm.survey.table.member_condition import Answers, Condition
 from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
 
 _DIRECTORIES_MAX: Final = 6

@@ -9,9 +9,8 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.conditions import Condition, has_new_address
-from balsad.balsadm.survey.evidence import HostAccess
-from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import (
     Abandon,
     MoveToAddress,
@@ -33,6 +32,7 @@ from balsad.balsadm.survey.table.case import (
     gone_flag,
     names_of,
 )
+from balsad.balsadm.survey.table.member_condition import Condition, has_new_address
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.survey.conditions import Answers, Condition, condition_of
-from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.table.actions import option
+from balsad.balsadm.survey.table.member_condition import Answers, Condition, condition_of
 
 RUNNING: Final = (
     Condition.SERVING,

@@ -6,8 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.survey.conditions import Condition
-from balsad.balsadm.survey.evidence import DataState, HostAccess
+from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.table.actions import (
     AddOnHost,
     RecoverMember,
@@ -22,6 +21,7 @@ from balsad.balsadm.survey.table.case import (
     gone_flag,
     names_of,
 )
+from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,

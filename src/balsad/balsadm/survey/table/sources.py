@@ -6,10 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.survey.conditions import Condition
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.evidence import DataState, HostAccess
-from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.table import blockers, members
 from balsad.balsadm.survey.table.actions import (
     KeepCurrent,
@@ -31,6 +30,7 @@ from balsad.balsadm.survey.table.case import (
     names_of,
 )
 from balsad.balsadm.survey.table.copy_order import ranked
+from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,

@@ -7,7 +7,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.checks import STATUS_CHECKS, diagnose
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import replica_findings, with_all_replicas
-from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 
 MEMBERS = tuple(KnownMember(name=f"etcd-{at}", peer_urls=(f"http://etcd-{at}.etcd:2380",)) for at in range(3))
 

@@ -18,10 +18,10 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.data.histories import covers_every_quorum
-from balsad.balsadm.survey.data.kept_data import KeptLog
-from balsad.balsadm.survey.data.lost_writes import LostWrites
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.histories import covers_every_quorum
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import KeptLog
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 
 MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))
 

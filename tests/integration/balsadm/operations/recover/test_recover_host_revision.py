@@ -9,7 +9,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
 

@@ -22,7 +22,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover.search import HostSearch, newest_log
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, db_of, survey
-from balsad.balsadm.survey.data.positions import read_copy
+from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.balsadm.texts.commands import commands_in
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client

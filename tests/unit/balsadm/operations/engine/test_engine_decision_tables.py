@@ -10,9 +10,11 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.survey.data.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
-from balsad.balsadm.survey.data.histories import Match, compare_logs
-from balsad.balsadm.survey.data.kept_data import (
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
+from balsad.balsadm.survey.member_files.histories import Match, compare_logs
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file
+from balsad.balsadm.survey.write_loss.kept_data import (
     KeptCluster,
     KeptLog,
     KeptSnapshot,
@@ -22,9 +24,7 @@ from balsad.balsadm.survey.data.kept_data import (
     compare_leases,
     continues_snapshot,
 )
-from balsad.balsadm.survey.data.lost_writes import LostWrites
-from balsad.balsadm.survey.data.positions import DataPosition
-from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_file
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema

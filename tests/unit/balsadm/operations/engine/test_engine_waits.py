@@ -7,8 +7,8 @@ import pytest
 
 from balsad import balsadm
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.cluster_client import BlockingClient, WaitExpired, wait_text_id
 from balsad.balsadm.output.printer import RecordingOutput
-from balsad.balsadm.survey.cluster_client import BlockingClient, WaitExpired, wait_text_id
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.loops import SmallLoop
 from balsad.ctl.console import Console

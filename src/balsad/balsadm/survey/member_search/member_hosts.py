@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, newest
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
@@ -14,9 +15,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of, on_all
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.configured import configured_members
-from balsad.balsadm.survey.roster import take_roster
+from balsad.balsadm.survey.member_search.configured import configured_members
+from balsad.balsadm.survey.member_search.roster import take_roster
 
 
 def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Installation]:

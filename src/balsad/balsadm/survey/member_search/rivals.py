@@ -10,8 +10,8 @@ from balsad.balsadm.cluster.members import MemberStatus, reach, run_concurrently
 from balsad.balsadm.cluster.probing import probe_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.evidence import Rival
-from balsad.balsadm.survey.facts import Facts, Unread, address
+from balsad.balsadm.survey.readings.cluster import Facts, Unread, address
+from balsad.balsadm.survey.readings.host import Rival
 from balsad.client.messages import Member, MemberListResponse, StatusResponse
 from balsad.errors import RequestError
 

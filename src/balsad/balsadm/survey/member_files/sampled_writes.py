@@ -22,8 +22,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.key_sets import is_only_raised
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
-from balsad.balsadm.survey.data.histories import Match, Sampled, combine
-from balsad.balsadm.survey.data.remote_db import read_db
+from balsad.balsadm.survey.member_files.histories import Match, Sampled, combine
+from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.client.client import Client
 from balsad.errors import CompactedError
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision

@@ -8,7 +8,7 @@ from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from balsad.balsadm.survey.data.positions import DataPosition
+    from balsad.balsadm.survey.member_files.positions import DataPosition
 
 
 class HostAccess(StrEnum):

@@ -24,10 +24,10 @@ from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.relations import is_covered
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.data.histories import Match
-from balsad.balsadm.survey.data.sampled_writes import look_up_in_file
-from balsad.balsadm.survey.facts import Facts
-from balsad.balsadm.survey.host_evidence import Visit
+from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file
+from balsad.balsadm.survey.readings.cluster import Facts
 
 _DEPTH: Final = Depth(uses_ssh=True, is_thorough=True, expects_ssh=True)
 

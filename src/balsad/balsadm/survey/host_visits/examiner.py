@@ -35,12 +35,12 @@ from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.transport.logins import sudo_error, sudo_refusal
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostSkipped, HostUnreachable, SshMissing, machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
-from balsad.balsadm.survey import obstacles
-from balsad.balsadm.survey.data.positions import read_positions
-from balsad.balsadm.survey.data.remote_db import applied_index, read_db
-from balsad.balsadm.survey.evidence import DataState, HostAccess, HostEvidence, Obstacle
-from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_in
 

@@ -27,10 +27,10 @@ from balsad.balsadm.hosts.processes import count_sockets
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.supervisors.statefulset.ownership import chown_command
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.survey.data.positions import stored_members
-from balsad.balsadm.survey.data.remote_db import read_db
-from balsad.balsadm.survey.evidence import Obstacle
-from balsad.balsadm.survey.facts import MemberFacts
+from balsad.balsadm.survey.member_files.positions import stored_members
+from balsad.balsadm.survey.member_files.remote_db import read_db
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import Obstacle
 
 _FULL_BYTES: Final = 1 << 20
 _GROWTH_BYTES: Final = 16 << 20

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.evidence import DataState, HostAccess
-from balsad.balsadm.survey.facts import Facts, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.host import DataState, HostAccess
 
 
 class Condition(Enum):

@@ -23,7 +23,7 @@ from balsad.balsadm.cluster.members import MemberStatus, call_endpoint, reach, r
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState
-from balsad.balsadm.survey.facts import address
+from balsad.balsadm.survey.readings.cluster import address
 from balsad.client.client import Client
 from balsad.errors import RequestError
 

@@ -9,13 +9,16 @@ from dataclasses import replace
 from itertools import cycle
 
 from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.auth_and_leases import read_state
-from balsad.balsadm.survey.data.histories import Match, Sampled
-from balsad.balsadm.survey.data.kept_data import (
+from balsad.balsadm.survey.member_files.auth_and_leases import read_state
+from balsad.balsadm.survey.member_files.histories import Match, Sampled
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_db, look_up_in_member, read_sample
+from balsad.balsadm.survey.write_loss.kept_data import (
     KeptCluster,
     KeptLog,
     KeptSnapshot,
@@ -24,9 +27,6 @@ from balsad.balsadm.survey.data.kept_data import (
     continues_snapshot,
     write_mark,
 )
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
-from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
-from balsad.balsadm.survey.data.sampled_writes import Sample, look_up_in_db, look_up_in_member, read_sample
 from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets

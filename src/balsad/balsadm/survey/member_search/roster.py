@@ -19,6 +19,7 @@ from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
@@ -28,10 +29,9 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.configured import configured_members
-from balsad.balsadm.survey.data.histories import covers_every_quorum, has_same_history
-from balsad.balsadm.survey.data.positions import DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.member_files.histories import covers_every_quorum, has_same_history
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
+from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 

@@ -13,7 +13,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.copies.model import DataCopy
-from balsad.balsadm.survey.evidence import HostEvidence, Rival
+from balsad.balsadm.survey.readings.host import HostEvidence, Rival
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
 from balsad.balsadm.hosts import placement
@@ -25,9 +26,8 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
-from balsad.balsadm.survey.cluster_client import ClusterClient
-from balsad.balsadm.survey.data.auth_and_leases import LOCK_IDS, StateMark, StoredState, read_state
-from balsad.balsadm.survey.data.remote_db import plausible_revision, read_db
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS, StateMark, StoredState, read_state
+from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.errors import RequestError
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env

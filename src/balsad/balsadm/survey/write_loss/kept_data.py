@@ -64,16 +64,16 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from balsad.balsadm.survey.data.auth_and_leases import MANY, StateMark
-from balsad.balsadm.survey.data.histories import (
+from balsad.balsadm.survey.member_files.auth_and_leases import MANY, StateMark
+from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
     covers_every_quorum,
     has_same_history,
     have_one_revision_count,
 )
-from balsad.balsadm.survey.data.lost_writes import Bound, Loss, LossKind
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.lost_writes import Bound, Loss, LossKind
 from balsad.server.storage import schema
 
 

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from http.client import HTTPException
 from typing import Any, Final, TypeVar
 
-from balsad.balsadm.backup.source import Source
-from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster import routes
@@ -35,20 +32,17 @@ from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.progress import stage
 from balsad.balsadm.texts import Texts
 from balsad.client.client import Client
 from balsad.client.kv import compare, delete_request
 from balsad.client.loops import SmallLoop, sleep
 from balsad.errors import NoSpaceError, PermissionDeniedError, RequestError, UserEmptyError
-from balsad.server.env.real import real_env
 
 T = TypeVar("T")
 _CONNECT_S: Final = 1.5
 _RESPONSE_S: Final = 3.0
 _PROBE_KEY_BYTES: Final = 256
 _PROBE_TTL_S: Final = 60
-_WRITE_AHEAD_BYTES: Final = 32 << 20
 LONG_S: Final = 1800.0
 """Defragmenting and hashing take as long as the file is large."""
 
@@ -62,7 +56,7 @@ class BlockingClient:
 
     def __init__(self, client: Client, loop: SmallLoop, timeout_s: float) -> None:
         self.client = client
-        self._loop = loop
+        self.loop = loop
         self.timeout_s = timeout_s
         self.output: Output | None = None
         """Where waits are announced."""
@@ -70,7 +64,7 @@ class BlockingClient:
         """Why endpoints did not respond to the last `memberships`."""
 
     def run(self, call: Coroutine[Any, Any, T]) -> T:
-        return self._loop.run(call)
+        return self.loop.run(call)
 
     def until(self, what: str, check: Callable[[], T | None], seconds: float | None = None, *, member: str = "") -> T:
         """Retry until there is a response, ignoring refusals and timeouts. Raises Problem.
@@ -78,7 +72,7 @@ class BlockingClient:
         `what` selects the text `wait.WHAT`, which may name the `member`.
         """
         seconds = TIMING.wait_s if seconds is None else seconds
-        began, last, is_announced = self._loop.time(), "", False
+        began, last, is_announced = self.loop.time(), "", False
         while True:
             try:
                 result = check()
@@ -86,13 +80,13 @@ class BlockingClient:
                     return result
             except RequestError as error:
                 last = error.text
-            waited_s = self._loop.time() - began
+            waited_s = self.loop.time() - began
             if waited_s > seconds:
                 raise self._expired(what, member, seconds, last)
             if waited_s >= TIMING.quiet_s and not is_announced:
                 self.announce_wait(what, seconds, member=member)
                 is_announced = True
-            self.run(sleep(self._loop, TIMING.poll_s))
+            self.run(sleep(self.loop, TIMING.poll_s))
 
     def announce_wait(self, what: str, seconds: float, *, member: str = "") -> None:
         if self.output is not None:
@@ -184,9 +178,9 @@ class ClusterClient(BlockingClient):
         """Whether a request that needs a quorum succeeds within the timeout. Raises RequestError if it requires a
         user.
         """
-        until = self._loop.time() + self.timeout_s
+        until = self.loop.time() + self.timeout_s
         while not self.run(serves(self.client, self.timeout_s)):
-            if self._loop.time() > until:
+            if self.loop.time() > until:
                 return False
         with suppress(PermissionDeniedError):
             self.run(self.client.kv.get("balsadm", count_only=True, timeout=self.timeout_s))
@@ -282,14 +276,14 @@ class ClusterClient(BlockingClient):
 
     def settled(self, check: Callable[[], T]) -> T:
         """Repeat a failing check for as long as an election or a reconnect may take. Raises its last Problem."""
-        deadline = self._loop.time() + TIMING.settle_s
+        deadline = self.loop.time() + TIMING.settle_s
         while True:
             try:
                 return check()
             except (Problem, RequestError) as error:
-                if self._loop.time() > deadline:
+                if self.loop.time() > deadline:
                     raise self._session.problem_of(error) from None
-            self.run(sleep(self._loop, TIMING.poll_s))
+            self.run(sleep(self.loop, TIMING.poll_s))
 
     def clear_alarm(self, alarm: str, *of: int) -> None:
         """Clear the alarms of this name: of all members, or of those with these ids."""
@@ -338,26 +332,6 @@ class ClusterClient(BlockingClient):
             return result
 
         return self.until("catch-up", attempt, seconds, member=name)
-
-    def save(self, seen: MemberStatus, path: str, receive: Callable[[bytes], object] = len) -> None:
-        """Write a member's snapshot, synced. `receive` gets each piece as well. Raises OSError, too."""
-        size_bytes, part = 0 if seen.status is None else seen.status.dbSize, f"{path}.part"
-        require_space(path, size_bytes)
-        with stage("backup.progress-download", size_bytes) as advance, open(part, "wb") as file:
-            started = received = 0
-
-            def receive_piece(piece: bytes) -> None:
-                nonlocal started, received
-                receive(piece)
-                advance(len(piece))
-                received += len(piece)
-                if received - started > _WRITE_AHEAD_BYTES:  # so that the sync has little left to do
-                    real_env().disk.begin_write(file.fileno(), started, received - started)
-                    started = received
-
-            Source(self.client, self._loop, self.timeout_s).save(seen, part, receive_piece)
-            os.fsync(file.fileno())
-        os.rename(part, path)
 
 
 def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterClient:

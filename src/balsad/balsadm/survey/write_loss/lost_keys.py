@@ -14,10 +14,10 @@ from typing import Final
 
 from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.key_groups import describe_keys
-from balsad.balsadm.survey.data.histories import Match, compare_logs, have_one_revision_count
-from balsad.balsadm.survey.data.kept_data import Kept, whole_history, write_mark
-from balsad.balsadm.survey.data.lost_writes import KeyList, KeyLoss, Loss, LossKind
-from balsad.balsadm.survey.data.positions import DataPosition
+from balsad.balsadm.survey.member_files.histories import Match, compare_logs, have_one_revision_count
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history, write_mark
+from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind
 
 _NAMES_MAX: Final = 1000
 

@@ -1,0 +1,1 @@
+"""Finds out who the members are, and which other servers use their addresses."""
