@@ -314,16 +314,24 @@ class ClusterClient(BlockingClient):
         return self.await_member(name or f"{member_id:x}", check)
 
     def await_member(
-        self, name: str, check: Callable[[list[MemberStatus]], T | None], seconds: float | None = None
+        self,
+        name: str,
+        check: Callable[[list[MemberStatus]], T | None],
+        seconds: float | None = None,
+        *,
+        require_alive: Callable[[], None] = lambda: None,
     ) -> T:
         """Wait for a member to catch up: until `check` returns a result for the state of all members. Raises Problem.
 
         After a snapshot, etcd keeps its old applied index until it applies an entry. From 3.6 on, a starting member
         with such an index also refuses its own request to publish its URLs, and never serves. An idle cluster has no
         further entry, so the leader is asked for the alarms: that request goes through the log and changes nothing.
+
+        `require_alive` ends the wait by raising Problem. Unlike `check`, it is also called while no member responds.
         """
 
         def attempt() -> T | None:
+            require_alive()
             members = self.probe()
             result = check(members)
             if result is None and (leader := next((member for member in members if member.role == "leader"), None)):

@@ -8,13 +8,14 @@ It ends when the cluster is healthy or needs the operator. It runs no action twi
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
 from balsad.balsadm.backup.access import require_backup_access
 from balsad.balsadm.base.addresses import SshAddress
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
@@ -23,6 +24,7 @@ from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane import check_control_plane
 from balsad.balsadm.doctor.health import Report, examine
+from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.invocation.privileges import require_root
@@ -30,6 +32,7 @@ from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import settle_declined
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
@@ -275,12 +278,12 @@ class Recovery:
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
         self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
-        self._await_started(situation.members)
+        self._await_started({host.name: ProcessWatch(host) for host in hosts})
         self.output.report(*disabled_at_boot(hosts))
 
-    def _await_started(self, names: Sequence[str]) -> None:
+    def _await_started(self, watches: Mapping[str, ProcessWatch]) -> None:
         """Until they serve, one has exited, or all are up and have had the time for an election."""
-        self.output.status("recover.awaits-start", members=", ".join(names), seconds=round(TIMING.wait_s))
+        self.output.status("recover.awaits-start", members=", ".join(watches), seconds=round(TIMING.wait_s))
         began = time.monotonic()
         while (elapsed_s := time.monotonic() - began) < TIMING.wait_s:
             time.sleep(4 * TIMING.poll_s)
@@ -288,9 +291,9 @@ class Recovery:
             with self.output.muted():
                 survey = take_survey(self.context, Depth(uses_ssh=True))
             waiting = [
-                item for item in survey.facts.members if item.name in names and item.health is not Health.HEALTHY
+                item for item in survey.facts.members if item.name in watches and item.health is not Health.HEALTHY
             ]
-            exited = [item for item in waiting if (item.crashes if item.host.is_pod else not item.host.is_running)]
+            exited = [item for item in waiting if _start_has_failed(item, watches[item.name])]
             has_exited = bool(exited) and elapsed_s >= TIMING.quiet_s
             are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
             if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
@@ -298,6 +301,13 @@ class Recovery:
             if any(item.health is Health.HEALTHY for item in survey.facts.members):
                 with suppress(Problem):  # commits an entry; see `ClusterClient.await_member`
                     self.session.call(alarms(self.session.client))
+
+
+def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
+    liveness = watch.poll_or_unknown()
+    if liveness is Liveness.UNKNOWN:  # the survey also finds an etcd that another program embeds
+        return not member.host.is_running
+    return liveness in (Liveness.CRASH_LOOP, Liveness.EXITED)
 
 
 def _hung(report: Report, situation: Situation) -> list[str]:

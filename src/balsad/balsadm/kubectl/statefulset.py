@@ -16,6 +16,7 @@ from typing import Any, Final
 from urllib.parse import quote, urlsplit
 
 from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.liveness import Liveness, classify_process
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.kubectl.api import Api, ApiError, Kubectl, Resource
 from balsad.balsadm.kubectl.companions import Cleanup
@@ -25,8 +26,6 @@ _NAME: Final = r"[a-z0-9][a-z0-9.-]*"
 _REFERENCE: Final = re.compile(rf"(secret|configmap)/{_NAME}/[\w.-]+|env/\w+")
 _FILE_SETTINGS: Final = ("cacert", "cert", "key")
 _RECENT_S: Final = 1.0
-CRASH_S: Final = 15.0
-"""A member that cannot start has usually exited within this time."""
 
 
 class StatefulSet:
@@ -142,14 +141,22 @@ class StatefulSet:
         status = self.container_status(pod)
         return str(status["containerID"]) if "running" in status["state"] else ""
 
-    def crashes(self, pod: Resource) -> int:
-        """How often etcd's container was restarted, if it has ended again or has only just started; else 0."""
+    def liveness(self, pod: Resource) -> Liveness:
+        """The liveness of etcd's container. The kubelet never gives up on it."""
         status = self.container_status(pod)
-        state, count = status["state"], int(status.get("restartCount", 0))
-        if state.get("waiting", {}).get("reason") == "CrashLoopBackOff":
-            return max(1, count)
-        is_new = "running" in state and self.age_s(state["running"]["startedAt"]) < CRASH_S
-        return count if is_new or "terminated" in state else 0
+        state, has_crashed = status["state"], bool(status.get("restartCount"))
+        if "running" in state:
+            return classify_process(self.age_s(state["running"]["startedAt"]), has_crashed=has_crashed)
+        is_backing_off = state.get("waiting", {}).get("reason") == "CrashLoopBackOff"
+        if is_backing_off or (has_crashed and "terminated" in state):
+            return Liveness.CRASH_LOOP
+        return Liveness.STARTING
+
+    def crashes(self, pod: Resource) -> int:
+        """How often etcd's container was restarted, if it is in a crash loop; else 0."""
+        if self.liveness(pod) is not Liveness.CRASH_LOOP:
+            return 0
+        return max(1, int(self.container_status(pod).get("restartCount", 0)))
 
     def age_s(self, timestamp: str) -> float:
         return self.api.now - datetime.fromisoformat(timestamp).timestamp()

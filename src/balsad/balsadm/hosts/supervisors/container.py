@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
@@ -28,6 +29,7 @@ _LONG_OPTIONS: Final = {"-v": "--volume", "-e": "--env", "-u": "--user"}
 _SWITCH: Final = re.compile(r"-[dit]+|--(rm|detach|init|interactive|tty|privileged|read-only|replace)")
 _BITNAMI: Final = "/bitnami/etcd/data"
 """The data dir in Bitnami's image, unless the environment names another."""
+_LIVENESS_BY_STATUS: Final = {"restarting": Liveness.CRASH_LOOP, "exited": Liveness.EXITED, "dead": Liveness.EXITED}
 
 _SCRIPT: Final = load_script(__name__, "container.sh")
 _START: Final = re.compile(rf"((?:sudo -n )?(?:{'|'.join(RUNTIMES)})) start ([\w.-]+)")
@@ -55,8 +57,15 @@ class ContainerSupervisor(CommandSupervisor):
         return bool(process.container_id) and server.container_id == process.container_id
 
     def state(self) -> MemberState:
-        status, code = self._machine.run(_SCRIPT.call("container_state", *self._names)).split()[-2:]
+        status, code = self._status_and_exit_code()
         return MemberState(status == "running", status if code == "0" else f"{status} (exit code {code})")
+
+    def liveness_without_process(self) -> Liveness:
+        status, _ = self._status_and_exit_code()
+        return _LIVENESS_BY_STATUS.get(status, Liveness.UNKNOWN)
+
+    def _status_and_exit_code(self) -> list[str]:
+        return self._machine.run(_SCRIPT.call("container_state", *self._names)).split()[-2:]
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._machine.run(_SCRIPT.call("container_log", *self._names, lines)).splitlines()

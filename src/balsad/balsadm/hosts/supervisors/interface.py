@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts import placement
@@ -171,6 +172,10 @@ class Supervisor(ABC):
     def state(self) -> MemberState:
         is_running = bool(self.pid())
         return MemberState(is_running, "running" if is_running else "not running")
+
+    def liveness_without_process(self) -> Liveness:
+        """What the supervisor does next about a member for which `pid` has just found no process."""
+        return Liveness.UNKNOWN
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         """The last lines of the member's log, oldest first; empty if the supervisor keeps none."""

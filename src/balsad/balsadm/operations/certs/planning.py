@@ -11,6 +11,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.verdict import quorum_of
@@ -20,6 +21,7 @@ from balsad.balsadm.hosts.host_script import file_stem
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import (
@@ -324,12 +326,21 @@ def plan_replacement(
 def _running_and_crashed(
     output: Output, inventory: Inventory, members: Sequence[Installation]
 ) -> tuple[list[Installation], list[Installation]]:
-    """Reports the other members: they stay stopped, so their certificates cannot be verified."""
-    crashed = [member for member in members if _has_crashed(inventory, member)]
-    running = [member for member in members if inventory.is_running(member.name)]
+    """The members that run or are being restarted, and those that balsadm must start.
+
+    Without a quorum, systemd kills and restarts each member at its start timeout. The plan must be the same whether
+    or not the member has a process at this moment. All other members stay stopped, and are reported as unverified.
+    """
+    running, crashed = [], []
     for member in members:
-        if member not in (*running, *crashed):
+        if inventory.is_running(member.name):
+            running.append(member)
+        elif not _may_come_back(member):
             output.find("cert-unverified", about=member.name)
+        elif ProcessWatch(member.host).poll() in (Liveness.EXITED, Liveness.UNKNOWN):
+            crashed.append(member)
+        else:
+            running.append(member)
     return running, crashed
 
 
@@ -391,12 +402,12 @@ def _has_expired(inventory: Inventory, item: Replacement, now: datetime) -> bool
     return bool(bundles) and all(pem.expiry(other) < now for bundle in bundles for other in bundle if other in versions)
 
 
-def _has_crashed(inventory: Inventory, member: Installation) -> bool:
-    """Whether its service has failed. A member that was stopped on purpose, or lacks intact data, is left alone."""
+def _may_come_back(member: Installation) -> bool:
+    """Whether a member without a process has intact data, and was not stopped on purpose."""
     host = member.host
-    if member.problem or inventory.is_running(member.name) or host.is_stopped or host.is_lost:
+    if member.problem or host.is_stopped or host.is_lost:
         return False
-    if supervisor_of(host).retries_forever:
+    if supervisor_of(host).retries_forever:  # the kubelet's back-off may outlast the wait
         return False
     (position,) = read_positions([host])
     return position.has_log and bool(position.db_revision) and not (position.db_reason or position.is_log_truncated)

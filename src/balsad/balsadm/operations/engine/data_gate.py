@@ -12,7 +12,6 @@ All methods raise Problem.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress
@@ -22,7 +21,6 @@ from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
@@ -31,6 +29,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys, say_lost_keys
@@ -92,7 +91,7 @@ class DataGate:
         self._journal = journal
         self._output = output
         self._was_serving = False
-        self._lasting: set[tuple[str, str]] = set()
+        self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
@@ -267,16 +266,8 @@ class DataGate:
         return _with_majority(positions, responses, processes.keys() - crashed)
 
     def _crashes(self, host: MemberHost, pid: str) -> bool:
-        """Whether the process ends soon. In a crash loop a member has one now and then, but never serves."""
-        deadline = time.monotonic() + TIMING.crash_s
-        while (host.name, pid) not in self._lasting:
-            if supervisor_of(host).pid() != pid:
-                return True
-            if time.monotonic() > deadline:
-                self._lasting.add((host.name, pid))
-            else:
-                time.sleep(TIMING.poll_s)
-        return False
+        """Whether the process ends soon. Its watch is kept, so that the next assessment does not wait again."""
+        return self._watches.setdefault((host.name, pid), ProcessWatch(host, pid)).crashes_soon()
 
     def _report(self, assessment: _Assessment) -> None:
         output, lost = self._output, assessment.lost

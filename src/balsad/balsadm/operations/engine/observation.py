@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -15,6 +16,7 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
@@ -41,6 +43,32 @@ def _responds(cluster: ClusterClient, name: str) -> bool:
     return any(member.name == name and member.is_alive for member in cluster.probe_if_up())
 
 
+class ExitCheck:
+    """Ends the wait for a member that has exited for good. One in a crash loop may still succeed, and is awaited."""
+
+    def __init__(self, cluster: ClusterClient, host: MemberHost) -> None:
+        self._output = cluster.output
+        self._name = host.name
+        self._watch = ProcessWatch(host)
+        self._began = self._polled_at = time.monotonic()
+        self._had_exited = False
+
+    @property
+    def waited_s(self) -> float:
+        return time.monotonic() - self._began
+
+    def require_alive(self) -> None:
+        """Most members are back before their host is first asked."""
+        if time.monotonic() - self._polled_at < TIMING.quiet_s:
+            return
+        has_exited = self._watch.poll_or_unknown() is Liveness.EXITED
+        if has_exited and self._had_exited:  # podman shows `exited` for a moment before it restarts a container
+            if self._output is not None:
+                self._output.note("roll.exited", member=self._name)
+            raise Problem("roll-timeout", member=self._name, seconds=int(self.waited_s))
+        self._had_exited, self._polled_at = has_exited, time.monotonic()
+
+
 def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: int = 0) -> None:
     """Wait until the member serves, has caught up, runs what was intended and has the leader's keys."""
     committed = 0
@@ -54,10 +82,12 @@ def await_healthy(cluster: ClusterClient, change: MemberChange, old_revision: in
         committed = committed or leader.raftIndex
         return member if member.status.raftAppliedIndex >= committed else None
 
+    exit_check = ExitCheck(cluster, change.host)
     try:
-        member = cluster.await_member(change.host.name, check, change.timeout_s)
+        member = cluster.await_member(change.host.name, check, change.timeout_s, require_alive=exit_check.require_alive)
     except Problem as problem:
-        raise Problem("roll-timeout", member=change.host.name, seconds=int(change.timeout_s)) from problem
+        waited_s = min(exit_check.waited_s, change.timeout_s)
+        raise Problem("roll-timeout", member=change.host.name, seconds=int(waited_s)) from problem
     # A sole member is its own leader, so only its past shows that it has started with other data.
     if member.revision < old_revision:
         raise Problem("roll-other-data", member=member.name, found=member.revision, expected=old_revision)

@@ -30,6 +30,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.roll-unhealthy": "{member} is not healthy ({state}), so it is not safe to restart members. Run `balsadm doctor`.",
     "problem.roll-alarm": "An alarm is active (members: {members}). Resolve it first; `balsadm doctor` shows how.",
     "problem.roll-timeout": "{member} did not become healthy and catch up within {seconds} s. See balsadm doctor",
+    "roll.exited": "{member} has exited, and its supervisor does not start it again.",
     "problem.roll-other-data": "{member} is at revision {found} after its restart, but was at {expected} before: it has started with other data. Stop it, correct the data directory in its settings, and start it again. Then run `balsadm doctor`.",
     "problem.forces-new-cluster": "The settings of {member} enable force-new-cluster, so its next start would remove all other members. Nothing was changed. Remove it from the settings, or run `balsadm restart --unset force-new-cluster`.",
     "finding.force-new-cluster-set": "{about} still has force-new-cluster set. Its next start would remove all other members, including the one that is being added. Remove that setting before {about} restarts.",

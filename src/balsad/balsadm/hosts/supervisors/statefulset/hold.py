@@ -15,6 +15,7 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Final
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import Membership
@@ -127,6 +128,10 @@ class PodSupervisor(Supervisor):
         elif count := statefulset.crashes(pod):
             description = f"CrashLoopBackOff (restarts: {count})"
         return MemberState(is_running, description)
+
+    def liveness_without_process(self) -> Liveness:
+        pod = self._pod()
+        return Liveness.STARTING if pod is None else self._statefulset.liveness(pod)
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         """That of its last complete run, if it keeps crashing. Kubernetes returns that while the container waits."""

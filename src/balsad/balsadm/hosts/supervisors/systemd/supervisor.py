@@ -15,6 +15,7 @@ from functools import cache, partial
 from pathlib import PurePosixPath
 from typing import Final
 
+from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import is_packaged
 from balsad.balsadm.hosts.model import unit
@@ -75,6 +76,17 @@ class SystemdSupervisor(ShellSupervisor):
         message_id = "unit-not-started" if is_unstarted else _MESSAGE_IDS.get(detail, "")
         is_running, description = report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})"
         return MemberState(is_running, description, last_exit.get(detail, ""), message_id)
+
+    def liveness_without_process(self) -> Liveness:
+        report = unit.Report(self._run("unit_state"))
+        if report["SubState"].startswith("auto-restart"):
+            return Liveness.CRASH_LOOP
+        has_job = report["Job"] not in ("", "0")  # a start may be queued behind other units
+        if has_job or report["ActiveState"] in ("activating", "deactivating"):
+            return Liveness.STARTING
+        if report["ActiveState"] in ("inactive", "failed") and self.host.is_certain:
+            return Liveness.EXITED
+        return Liveness.UNKNOWN
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._run("unit_log", lines).splitlines()

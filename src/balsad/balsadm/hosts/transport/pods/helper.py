@@ -18,6 +18,7 @@ from collections.abc import Collection
 from functools import cache
 from typing import Final
 
+from balsad.balsadm.base.liveness import CRASH_S, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import POD_PREFIX
 from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool
@@ -28,7 +29,7 @@ from balsad.balsadm.hosts.transport.pods.scheduling import POD_LABEL, VOLUMES_LA
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.kubectl.api import Resource
 from balsad.balsadm.kubectl.companions import Cleanup
-from balsad.balsadm.kubectl.statefulset import CRASH_S, StatefulSet
+from balsad.balsadm.kubectl.statefulset import StatefulSet
 
 DEFAULT_IMAGE: Final = "docker.io/library/busybox:1.37"
 CONTAINER: Final = "helper"
@@ -39,7 +40,6 @@ _START_S: Final = 120.0
 _SCHEDULE_S: Final = 20.0
 _ACCEPT_S: Final = 45.0
 """A kubelet reports the containers of a new pod within seconds."""
-_FIRST_CRASH_S: Final = 5.0
 _DELETE_S: Final = 30
 _LINGER_S: Final = 60
 """`kubectl exec` may lose the end of the output if its command exits before that is read."""
@@ -117,9 +117,8 @@ class Helpers:
         statefulset, deadline = self._statefulset, time.monotonic() + CRASH_S
         while name not in self.shared and (pod := statefulset.pod(name)) is not None and not self.lost_node(pod):
             status, is_late = statefulset.container_status(pod), time.monotonic() > deadline
-            if running := status["state"].get("running"):
-                wait_s = CRASH_S if status.get("restartCount") else _FIRST_CRASH_S
-                if is_late or statefulset.age_s(running["startedAt"]) > wait_s:
+            if "running" in status["state"]:
+                if is_late or statefulset.liveness(pod) is Liveness.RUNNING:
                     self._lasting.add(status["containerID"])
                 if status["containerID"] in self._lasting:
                     return True

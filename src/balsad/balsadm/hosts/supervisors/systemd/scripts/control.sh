@@ -46,7 +46,7 @@ stop_etcd() { stop_unit; }
 start_etcd() { start_unit; }
 restart_etcd() { restart_unit; }
 
-unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus -- "$unit"; }
+unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus -p Job -- "$unit"; }
 unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
 inactive_units() { for other; do systemctl is-active -q -- "$other" || echo "$other"; done; }
 unit_enablement() { systemctl is-enabled -- "$unit" 2> /dev/null || :; }
