@@ -28,9 +28,11 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Container, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeVar
+
+from balsad.balsadm.history.merge_marker import marked_revision
 
 T = TypeVar("T")
 _ENTRY: Final = struct.Struct("<qqq?6s")
@@ -93,11 +95,18 @@ class Side:
     """Those that the other side lacks; None if either side's are unknown. The same holds for `roles` and `leases`."""
     roles: frozenset[str] | None = None
     leases: frozenset[int] | None = None
+    own_v2: Sequence[bytes] = ()
+    """Its own keys of the v2 API, without those that have a TTL. Only `with_v2` compares them."""
+
+    @property
+    def own_count(self) -> int:
+        """The number of its own keys in both APIs."""
+        return len(self.own) + len(self.own_v2)
 
     @property
     def is_contained(self) -> bool:
         """Whether nothing shows a write to a key that the other side has not had."""
-        return self.is_continued and not self.own
+        return self.is_continued and not self.own_count
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,6 +116,12 @@ class Comparison:
     common: int | None
     """The histories parted at or after this revision. None if no key shows a common history."""
     conflicts: Sequence[bytes] = ()
+    shares_v2_keys: bool = False
+
+    @property
+    def is_related(self) -> bool:
+        """Whether a key of either API shows a common history."""
+        return self.common is not None or self.shares_v2_keys
 
     @property
     def is_forked(self) -> bool:
@@ -114,16 +129,37 @@ class Comparison:
         return not (self.ours.is_continued or self.theirs.is_continued)
 
 
-def compare(ours: KeySet, theirs: KeySet, *, merged: Container[bytes] = ()) -> Comparison:
-    """By convention, `ours` is the cluster or the data that is kept. The rules are the same for both sides.
-
-    `merged` has the keys that are known to be written after the histories parted, even if their entries are identical.
-    """
-    common = _common_revision(ours, theirs, merged)
+def compare(ours: KeySet, theirs: KeySet) -> Comparison:
+    """Compare all keys. `ours` is the cluster, or the data that is kept."""
+    common = _common_revision(ours, theirs)
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
     return Comparison(ours=our_side, theirs=their_side, common=common, conflicts=sorted(conflicts))
+
+
+def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:
+    """Add the keys of the v2 API to a comparison. They have an index of their own, to which the same rules apply."""
+    v2 = compare(ours, theirs)
+    # An upgrade to 3.6 resets the index of an empty tree, so such a tree proves nothing.
+    can_prove_fork = bool(ours.entries and theirs.entries)
+
+    def extend(side: Side, v2_side: Side) -> Side:
+        has_witness = can_prove_fork and not v2_side.is_continued
+        permanent = sorted(set(v2_side.own).difference(v2_side.leased))
+        return replace(
+            side,
+            key_count=side.key_count + v2_side.key_count,
+            own_v2=permanent,
+            is_continued=side.is_continued and not has_witness,
+        )
+
+    return replace(
+        comparison,
+        ours=extend(comparison.ours, v2.ours),
+        theirs=extend(comparison.theirs, v2.theirs),
+        shares_v2_keys=v2.common is not None,
+    )
 
 
 def _differing(side: KeySet, other: KeySet) -> Iterator[tuple[bytes, Entry, Entry | None]]:
@@ -156,18 +192,18 @@ def _can_follow(new: Entry, old: Entry | None, revision: int) -> bool:
 # ---- where the histories parted
 
 
-def _common_revision(ours: KeySet, theirs: KeySet, merged: Container[bytes]) -> int | None:
+def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
     """The revision of the last identical entry that is not a coincidence.
 
     Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
     like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
     """
-    limit = _last_possibly_shared(ours, theirs)
+    limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs)])
     disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
     undisputed = min(limit, min(disagreeing, default=limit))
     common, agreeing = None, set()
     for key, packed in ours.entries.items():
-        if packed != theirs.entries.get(key) or key in merged:
+        if packed != theirs.entries.get(key):
             continue
         revision = _unpack(packed).mod_revision
         if revision >= undisputed:
@@ -183,6 +219,13 @@ def _common_revision(ours: KeySet, theirs: KeySet, merged: Container[bytes]) -> 
         if balance > best_balance:
             common, best_balance = revision, balance
     return common
+
+
+def _unfinished_merges(ours: KeySet, theirs: KeySet) -> Iterator[int]:
+    """Yield the revisions at which our side has begun a merge that the other side has not seen."""
+    for lease_id in _only_in(ours.leases, theirs.leases) or ():
+        if (revision := marked_revision(lease_id, ours.revision)) is not None:
+            yield revision
 
 
 def _last_possibly_shared(ours: KeySet, theirs: KeySet) -> int:

@@ -15,8 +15,19 @@ _NAME_CHARS_MAX: Final = 60
 
 
 def group_keys(keys: Iterable[bytes]) -> list[tuple[str, int]]:
-    """Each prefix with its number of keys, the largest first. The prefixes are safe to print."""
-    counts = Counter(_prefix_of(key.decode(errors="backslashreplace")) for key in keys)
+    """Return each prefix with its number of keys, the largest first. The prefixes are safe to print.
+
+    A prefix that most keys share, such as `/app/`, says little, and is replaced by the directories below it.
+    """
+    names = [key.decode(errors="backslashreplace") for key in keys]
+    counts = Counter(map(_prefix_of, names))
+    while counts:
+        largest, count = counts.most_common(1)[0]
+        parts = _subdivide(largest, names) if 2 * count > len(names) else None
+        if parts is None:
+            break
+        del counts[largest]
+        counts.update(parts)
     return [(_printable(prefix), count) for prefix, count in counts.most_common()]
 
 
@@ -27,6 +38,21 @@ def describe_keys(keys: Iterable[bytes]) -> str:
     if others := sum(count for _, count in groups[_NAMED_MAX:]):
         parts.append(f"... ({others:,})")
     return ", ".join(parts)
+
+
+def _subdivide(prefix: str, names: Iterable[str]) -> Counter[str] | None:
+    """Count the keys in each directory below a prefix. None if that would not describe them better."""
+    is_directory = len(prefix) > 1 and prefix.endswith("/")
+    if not is_directory or prefix.startswith(f"{ROOT}/") or len(prefix) >= _NAME_CHARS_MAX:
+        return None
+    parts: Counter[str] = Counter()
+    for name in names:
+        if name.startswith(prefix):
+            directory, slash, _ = name.removeprefix(prefix).partition("/")
+            parts[f"{prefix}{directory}/" if slash else prefix] += 1
+    # With a directory for each object, such as /orders/17/, the named ones would have few of the keys.
+    named_count = sum(count for part, count in parts.most_common(_NAMED_MAX) if part != prefix)
+    return parts if 2 * named_count > parts.total() else None
 
 
 def _prefix_of(key: str) -> str:

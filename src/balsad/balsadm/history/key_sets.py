@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -78,14 +79,19 @@ async def read_live_keys(client: Client, *, has_quorum: bool = True) -> KeySet:
     keys = await _read_uncompacted(client, serializable=not has_quorum)
     if not has_quorum:
         return keys
-    try:
+    # What this user may not list stays unknown. Users and roles need root, so they come last.
+    with suppress(PermissionDeniedError, UserEmptyError):
+        keys = replace(keys, leases=await read_lease_ids(client))
         users = await client.auth.user_list(timeout=CALL_S)
         roles = await client.auth.role_list(timeout=CALL_S)
-        leases = await client.lease.list(timeout=CALL_S)
-    except (PermissionDeniedError, UserEmptyError):  # only root may list them
-        return keys
-    lease_ids = frozenset(lease.ID for lease in leases.leases)
-    return replace(keys, users=frozenset(users.users), roles=frozenset(roles.roles), leases=lease_ids)
+        keys = replace(keys, users=frozenset(users.users), roles=frozenset(roles.roles))
+    return keys
+
+
+async def read_lease_ids(client: Client) -> frozenset[int]:
+    """Raises RequestError."""
+    response = await client.lease.list(timeout=CALL_S)
+    return frozenset(lease.ID for lease in response.leases)
 
 
 async def _read_uncompacted(client: Client, *, serializable: bool) -> KeySet:

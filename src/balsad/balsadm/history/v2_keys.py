@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.comparison import KeySet, pack_entry
 from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_tree import replay_tree
-from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store, recover, save
+from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Node, Store, recover, save
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,18 +29,33 @@ class V2State:
         differing = other._values().items() - self._values().items()
         return sorted(path.removeprefix(KEYS_NAMESPACE) for path, _ in differing)
 
+    def key_set(self) -> KeySet:
+        """Convert it for comparison.py. The v2 API has no versions, so each write counts as a creation."""
+        tree, entries = self._tree(), {}
+        for node in _client_keys(tree):
+            key = node.path.removeprefix(KEYS_NAMESPACE).encode(errors="surrogateescape")
+            value = node.value.encode(errors="surrogateescape")
+            entries[key] = pack_entry(node.modified_index, node.modified_index, 1, lease=node.expires_ns, value=value)
+        return KeySet(tree.current_index, entries)
+
     def _values(self) -> dict[str, str]:
-        tree, values = Store(), {}
+        return {node.path: node.value for node in _client_keys(self._tree())}
+
+    def _tree(self) -> Store:
+        tree = Store()
         if self.saved:
             recover(tree, self.saved)
-        pending = [tree.root]  # a recursive read would leave out the hidden keys
-        while pending:
-            node = pending.pop()
-            if node.children is None:
-                values[node.path] = node.value
-            elif node.path != CLUSTER_NAMESPACE:
-                pending += node.children.values()
-        return values
+        return tree
+
+
+def _client_keys(tree: Store) -> Iterator[Node]:
+    pending = [tree.root]  # a recursive read would leave out the hidden keys
+    while pending:
+        node = pending.pop()
+        if node.children is None:
+            yield node
+        elif node.path != CLUSTER_NAMESPACE:
+            pending += node.children.values()
 
 
 def read_v2(data_dir: str) -> V2State:

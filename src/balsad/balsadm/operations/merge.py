@@ -5,22 +5,23 @@ A key that has been merged is no longer a difference, so the same command comple
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history import FileState, LiveState
 from balsad.balsadm.history.comparison import compare, pack_entry
-from balsad.balsadm.history.key_sets import read_file_keys, read_live_keys
+from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
 from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.merge import ObjectLayout, object_groups, plan_merge
-from balsad.balsadm.history.merge_record import MergeRecord
+from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
 from balsad.balsadm.history.objects import is_being_deleted
 from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly, write_steps
 from balsad.balsadm.operations.k8s_objects import load_pages
 from balsad.client import Client, put_request
 from balsad.client.messages import Event, KeyValue
-from balsad.errors import CompactedError
+from balsad.errors import CompactedError, LeaseExistError
 
 
 class DeletionLog:
@@ -69,10 +70,9 @@ class Merge:
         self._copy = copy
         self.copy_keys = theirs = read_file_keys(copy.source)
         ours = session.call(read_live_keys(session.client))
-        status = session.call(session.client.maintenance.status(timeout=CALL_S))
-        self._record = MergeRecord(status.header.cluster_id)
-        self._reproduced = self._record.find_in(ours)
-        self.comparison = comparison = compare(ours, theirs, merged=self._reproduced)
+        if ours.leases is None:  # they show an interrupted merge, so a refusal to list them is an error here
+            ours = replace(ours, leases=session.call(read_lease_ids(session.client)))
+        self.comparison = comparison = compare(ours, theirs)
         if comparison.common is None:
             raise Problem("merge-unrelated", code=REFUSED, name=name)
         self._layout = ObjectLayout.of(theirs)
@@ -97,8 +97,7 @@ class Merge:
     def write(self) -> list[bytes]:
         """Returns the keys that were left, because clients have written or deleted them since the plan."""
         session, guards, left = self._session, self.plan.guards, list[bytes]()
-        session.call(self._write_again(self._reproduced))
-        self._record.write({key: self.copy_keys.entries[key] for key in guards})
+        marker = session.call(self._grant_marker())
         plain = [key for key in guards if self._layout.directory(key) is None]
         for page in load_pages(session, self._copy, plain, *object_groups(self.plan, self._layout)):
             session.call(self._log.catch_up())
@@ -113,23 +112,31 @@ class Merge:
             self.written_count += len(steps) - len(changed)
             left += changed
             session.call(self._tell_apart(page))
-        self._record.remove()
+        if marker is not None:
+            session.call(session.client.lease.revoke(marker, timeout=CALL_S))
         return sorted(left)
 
-    async def _tell_apart(self, page: Sequence[KeyValue]) -> None:
-        """Write a key again if it has got the very revision that it has in the copy; merge_record.py says why."""
+    async def _grant_marker(self) -> int | None:
+        """Record the merge in the cluster, if it can reproduce an entry. Returns the lease to revoke afterwards."""
         planned_at = self.comparison.ours.revision
-        now = await LiveState.at(self._session.client, b"")
-        candidates = [kv.key for kv in page if planned_at < kv.mod_revision <= now.revision]
-        await self._write_again({key: self.copy_keys.entries[key] for key in candidates})
+        if not self.plan.guards or self.copy_keys.revision <= planned_at:
+            return None
+        try:
+            lease = await self._session.client.lease.grant(MARKER_TTL_S, marker_id(planned_at), timeout=CALL_S)
+        except LeaseExistError:  # it belongs to another merge, which may still need it
+            return None
+        return lease.ID
 
-    async def _write_again(self, entries: Mapping[bytes, bytes]) -> None:
-        """Give a new revision to each key that has exactly this entry in the cluster."""
-        if not entries:
-            return
-        client, steps = self._session.client, []
+    async def _tell_apart(self, page: Sequence[KeyValue]) -> None:
+        """Write a key again if it has got the very revision that it has in the copy; merge_marker.py says why."""
+        client, planned_at = self._session.client, self.comparison.ours.revision
         now = await LiveState.at(client, b"")
-        for key, kv in (await now.load(sorted(entries))).items():
-            if pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value) == entries[key]:
+        candidates = sorted(kv.key for kv in page if planned_at < kv.mod_revision <= now.revision)
+        if not candidates:
+            return
+        steps = []
+        for key, kv in (await now.load(candidates)).items():
+            entry = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
+            if entry == self.copy_keys.entries[key]:
                 steps.append(KeyWrite(key, kv.mod_revision, put_request(key, kv.value)))
         await write_singly(client, steps)

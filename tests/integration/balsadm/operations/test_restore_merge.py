@@ -69,6 +69,7 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
             assert details["roles"] == ["auditor"]
             assert merge("--prefix=/orders/", "--yes").json["result"]["merged"] == 1
             assert stored(client)["/orders/1"].version == 2  # its first write had the same revision as in the copy
+            assert not client.lease.list().leases
             assert balsadm("recover", "--yes").code == 1
 
             with monkeypatch.context() as patch:
@@ -109,7 +110,7 @@ def swap_data(cluster, *, aside, back):
     cluster.wait()
 
 
-def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history(tmp_path, monkeypatch):
+def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history_on_any_machine(tmp_path, monkeypatch):
     async def write_and_fail(client, steps):
         await write_steps(client, steps)
         raise Problem("no-answer", endpoints="m1")
@@ -126,12 +127,13 @@ def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history(tmp_path,
         with monkeypatch.context() as patch:
             patch.setattr("balsad.balsadm.operations.merge.write_steps", write_and_fail)
             assert balsadm(*merge).code == 4
+        monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "other-machine"))
 
         with connected(cluster) as client:
             for _ in range(2):
                 assert balsadm(*merge).code == 0
                 assert stored(client)["/config"].value == b"newer"
-            assert stored(client)["/order"].version == 2
+            assert stored(client)["/order"].value == b"lost"
 
 
 def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeypatch):

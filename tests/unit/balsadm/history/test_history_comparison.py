@@ -53,3 +53,16 @@ def test_keys_are_described_by_prefix_or_kind_and_stay_text():
     keys = [b"/registry/pods/a/1", b"/registry/pods/b/2", b"\x1b[2J\xff\n/x", b"user:1", b"plain"]
 
     assert describe_keys(keys) == r"/registry/pods/ (2), \x1b[2J\xff\n/ (1), user: (1), ... (1)"
+
+
+def test_a_prefix_that_most_keys_share_is_divided_unless_it_has_a_directory_for_each_object():
+    keys = [b"/app/orders/%d/total" % number for number in range(30)] + [b"/app/users/a", b"/app/version"]
+
+    assert describe_keys(keys) == "/app/orders/ (30), /app/users/ (1), /app/ (1)"
+
+
+def test_the_stored_marker_of_a_merge_ends_the_shared_history_unless_the_copy_has_it_too():
+    keys = replace(History().create("k", 9).keys(), leases=frozenset())
+    marked = replace(keys, leases=frozenset({0x62616D0000000004, 0x62616DFFFFFFFFFF, 2}))
+
+    assert (compare(marked, keys).common, compare(marked, marked).common) == (4, 10)

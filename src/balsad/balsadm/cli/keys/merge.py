@@ -11,8 +11,10 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.comparison import Side
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.key_groups import describe_keys
 from balsad.balsadm.history.sources import OpenedSource
+from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.merge import Merge
@@ -32,6 +34,8 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix))
         merge = _plan(context, copy, source.name, prefix)
         _show(context, merge, source.name)
+        if data_dir := data_dir_of(source.path):
+            _list(context, "v2", sorted(read_v2(data_dir).key_set().entries))
         settles = not prefix and not merge.comparison.theirs.is_contained
         steps = [context.text("merge.step-put", count=len(merge.plan.guards))] if merge.plan.guards else []
         if settles:

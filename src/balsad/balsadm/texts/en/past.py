@@ -27,6 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "merge.list-meanwhile": "Not merged, because clients have changed them since the plan: {keys}",
     "merge.list-users": "Users that only the copy has, which are not merged: {names}",
     "merge.list-roles": "Roles that only the copy has, which are not merged: {names}",
+    "merge.list-v2": "The copy has v2 keys, which are not merged: {keys}",
     "merge.accounts-unknown": "Users and roles are not merged. They were not compared, because only root may list them.",
     "merge.more": "  and {count} more; -w json lists all",
     "merge.step-put": "write keys: {count}; a key that changes meanwhile is skipped",

@@ -27,6 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "merge.list-meanwhile": "未合并（计划生成后被客户端修改）：{keys}",
     "merge.list-users": "只有副本中才有的用户，不会合并：{names}",
     "merge.list-roles": "只有副本中才有的角色，不会合并：{names}",
+    "merge.list-v2": "副本含有 v2 键，它们不会被合并：{keys}",
     "merge.accounts-unknown": "用户和角色不会合并。只有 root 能列出它们，因此未做比较。",
     "merge.more": "  另有 {count} 个；-w json 会全部列出",
     "merge.step-put": "写入键：{count} 个；期间被修改的键会跳过",
