@@ -265,6 +265,11 @@ def fetch_page(host: MemberHost, server: EtcdServer, url: str) -> tuple[int, str
     return int(now), body
 
 
+def snapshot_has_v2_keys(host: MemberHost, member_dir: str) -> bool:
+    """Search the newest raft snapshot of a `member` directory, without copying it."""
+    return bool(machine_of(host).run(_SCRIPT.call("find_v2_in_snapshot", member_dir)))
+
+
 def may_have_v2_keys(host: MemberHost) -> bool:
     """A search of the member's files that copies nothing. It can mistake a value for such a key."""
     return bool(machine_of(host).run(_SCRIPT.call("find_v2_traces", host.data_dir, _wal_dir(host))))

@@ -13,6 +13,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.data_dir import db_of_data_dir
+from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import SkipReason, StoredFile, fetched, list_copies, select_files
 from balsad.server.env.real import UnsyncedDisk
@@ -179,11 +180,13 @@ for user in 0 54321; do
 done
 cp ../db /var/backups/local && cp -r ../db live/member /var/backups/nas/
 cp -r live /etc/kubernetes/tmp/kubeadm-backup-etcd-1/etcd
+echo root:x:0:0::/mnt/root:/bin/sh > /etc/passwd
+mkdir /mnt/root && gzip -c ../db > /mnt/root/saved.gz && cp -r live /mnt/root/old
 exec /bin/sh
 """
 
 
-def test_the_search_covers_kubeadm_mounts_and_only_trusted_jobs(site, tmp_path, monkeypatch):
+def test_the_search_covers_kubeadm_mounts_roots_home_and_only_trusted_jobs(site, tmp_path, monkeypatch):
     if reason := sandbox.why_not():
         pytest.skip(reason)
     (tmp_path / "bin").mkdir()
@@ -198,7 +201,22 @@ def test_the_search_covers_kubeadm_mounts_and_only_trusted_jobs(site, tmp_path, 
     assert {path for path in paths if path.startswith(("/etc/", "/mnt/", "/var/backups/"))} == {
         "/etc/kubernetes/tmp/kubeadm-backup-etcd-1/etcd/member",
         "/mnt/0/s",
+        "/mnt/root/old/member",
+        "/mnt/root/saved.gz",
         "/var/backups/local",
         "/var/backups/nas/db",
         "/var/backups/nas/member",
     }
+
+
+def test_a_rename_of_the_data_counts_as_its_placement_and_a_chown_does_not(site):
+    host = MemberHost(name="m1", peer_urls=(PEERS["m1"],), data_dir=str(site / "live"))
+    shutil.rmtree(site / "live/member/wal")  # its birth time cannot be set
+    for path in (site, *site.rglob("*")):
+        os.utime(path, (1000, 1000))
+        os.chown(path, os.geteuid(), os.getegid())
+    assert read_origin(host).placed_at == 1000
+
+    (site / "live").rename(site / "aside").rename(site / "live")
+
+    assert read_origin(host).placed_at == int(site.stat().st_mtime)

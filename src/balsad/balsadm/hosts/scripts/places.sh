@@ -28,10 +28,10 @@ with_deadline() {
     export LC_ALL=C
     seconds=$1
     shift
-    ("$@"; wait) &
-    work=$!
-    (sleep "$seconds"; kill_tree "$work") > /dev/null &
+    sleep "$seconds" > /dev/null &
     timer=$!
-    if wait "$work"; then kill_tree "$timer"; fi
+    ( ("$@"; wait); kill -KILL "$timer") &
+    work=$!
+    if wait "$timer"; then kill_tree "$work"; else wait "$work"; fi
     echo 'done 0 0 /'
 }

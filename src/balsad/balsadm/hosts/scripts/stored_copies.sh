@@ -123,17 +123,28 @@ temporary_directories() {
 }
 
 # START PATTERN FUNCTION ARGUMENT... Each path that matches is a place of its own, and the function's first argument.
-search() { in_place "$1$2" search_matches "$@"; }
+search() {
+    case $2 in
+        *[*?]*) in_place "$1$2" search_matches "$@" ;; # the expansion can hang too
+        *) search_matches "$@" ;;
+    esac
+}
 
 search_matches() {
-    start=$1 pattern=$2 action=$3
+    start=$1 glob=$2 action=$3
     shift 3
-    for match in "$start"$pattern; do
+    for match in "$start"$glob; do
         case $match in
             *[[:cntrl:]]*) print_file name "$match" ;;
+            "$start"*'*'*) if [ -e "$match" ]; then in_place "$match" "$action" "$match" "$@"; fi ;; # or nothing matched
             *) in_place "$match" "$action" "$match" "$@" ;;
         esac
     done
+}
+
+backups_below() {
+    directories_below "$1" '/member*' '/*/member'
+    files_below "$1" 3
 }
 
 search_home() {
@@ -185,8 +196,7 @@ list_copies() {
     done
     for names in 'var/backup*' 'backup*' 'data/backup*' 'opt/backup*' 'srv/backup*' 'var/lib/etcd?backup*' \
         'opt/etcd/backup*' 'var/lib/rancher/*/server/db/snapshots' opt/rke/etcd-snapshots; do
-        search / "$names" directories_below '/member*' '/*/member'
-        search / "$names" files_below 3
+        search / "$names" backups_below
     done
     for parent in "$data_dir" "${above:-/}" "$above/snapshots"; do search "$parent" '' files_below 1; done
 }

@@ -157,15 +157,20 @@ probe_embedding() {
 
 # DATA-DIR WAL-DIR. Prints something if the newest snapshot or the WAL after it may have a key of the v2 API.
 find_v2_traces() {
-    export LC_ALL=C
-    newest=''
-    for path in "$1"/member/snap/*.snap; do
-        if [ -e "$path" ]; then newest=$path; fi
-    done
-    if [ -n "$newest" ] && grep -lF -e '"Path":"/1/' -e '"Path":"/2/users/' "$newest"; then return; fi
+    find_v2_in_snapshot "$1/member"
     for path in "$2"/*.wal; do
         if [ -n "$newest" ] && [ -n "$(find "$newest" -newer "$path")" ]; then continue; fi
         # The length of a path of ten bytes is a newline.
         if grep -lE "(PUT|POST)$(printf '\032')(.{1,2}/[12]/|\$)" "$path"; then return; fi
     done
+}
+
+# MEMBER-DIR. Sets `newest` to its newest raft snapshot, and prints that if it has a key of the v2 API
+find_v2_in_snapshot() {
+    export LC_ALL=C
+    newest=''
+    for path in "$1"/snap/*.snap; do
+        if [ -f "$path" ]; then newest=$path; fi
+    done
+    if [ -n "$newest" ]; then grep -lF -e '"Path":"/1/' -e '"Path":"/2/users/' "$newest" || :; fi
 }
