@@ -13,30 +13,39 @@ if TYPE_CHECKING:
 
 
 def group_by_cause(findings: Sequence[Finding], checks: Mapping[str, Check]) -> list[Finding]:
-    """The root causes in their original order, each with its symptoms and the highest severity among them."""
-    has_quorum = all(finding.id != "no-leader" for finding in findings)
-    causes: dict[int, int] = {}
-
-    def root(index: int) -> int:
-        while index in causes:
-            index = causes[index]
-        return index
-
-    for index, finding in enumerate(findings):
-        for candidate, cause in enumerate(findings):
-            if root(candidate) != index and _explains(cause, checks[cause.id], finding, has_quorum=has_quorum):
-                causes[index] = candidate
-                break
+    """Return the root causes in their original order, each with its symptoms. An error among those makes it one."""
+    cause_of = _direct_causes(findings, checks)
     grouped = []
     for index, finding in enumerate(findings):
-        if index not in causes:
-            symptoms = tuple(findings[other] for other in causes if root(other) == index)
-            has_error = any(symptom.severity == "error" for symptom in symptoms)
-            grouped.append(replace(finding, symptoms=symptoms, severity="error" if has_error else finding.severity))
+        if index in cause_of:
+            continue
+        symptoms = tuple(findings[other] for other in cause_of if _root_cause(other, cause_of) == index)
+        has_error = any(symptom.severity == "error" for symptom in symptoms)
+        grouped.append(replace(finding, symptoms=symptoms, severity="error" if has_error else finding.severity))
     return grouped
 
 
+def _direct_causes(findings: Sequence[Finding], checks: Mapping[str, Check]) -> dict[int, int]:
+    """Map the index of each symptom to that of the first finding which explains it."""
+    has_quorum = all(finding.id != "no-leader" for finding in findings)
+    cause_of: dict[int, int] = {}
+    for index, finding in enumerate(findings):
+        for candidate, cause in enumerate(findings):
+            would_form_cycle = _root_cause(candidate, cause_of) == index
+            if not would_form_cycle and _explains(cause, checks[cause.id], finding, has_quorum=has_quorum):
+                cause_of[index] = candidate
+                break
+    return cause_of
+
+
+def _root_cause(index: int, cause_of: Mapping[int, int]) -> int:
+    while index in cause_of:
+        index = cause_of[index]
+    return index
+
+
 def _explains(cause: Finding, check: Check, finding: Finding, *, has_quorum: bool) -> bool:
+    """Whether `finding` is a symptom of `cause`. Except for the first cases, the cause's check declares that."""
     if cause.id in ("cert-expiry", "cert-names"):
         return _certificate_explains(cause, finding, has_quorum=has_quorum)
     if cause.id == "scaled-down":
@@ -51,13 +60,13 @@ def _explains(cause: Finding, check: Check, finding: Finding, *, has_quorum: boo
 
 
 def _certificate_explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:
-    """An invalid certificate explains why a running member is rejected, but not why one is stopped."""
+    """Whether a certificate explains a finding. An invalid one gets a running member rejected, but stops none."""
     if cause.id == "cert-expiry" and cause.severity != "error":
         return False
     if finding.id == "member-down":
         return finding.about == cause.about and finding.facts.get("state") in ("tls-rejected", "partitioned")
     if finding.id == "no-leader":
         return finding.facts.get("state") in ("rejected", "split")
-    # Certificates that were issued together expire together, and cause one outage.
+    # Certificates that were issued together expire together, and cause one outage. The first name stands for all.
     is_alike = (finding.id, finding.severity) == (cause.id, cause.severity)
     return not has_quorum and is_alike and cause.about < finding.about

@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tuple[S, T | str]]:
-    """Each item with its result or the reason for its failure. The items are processed concurrently."""
+    """Call a function on all items at once. Returns each item with its result, or with the reason for its failure."""
 
     def attempt(item: S) -> T | str:
         try:
@@ -41,24 +41,33 @@ def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tup
 def read_metrics(
     member: MemberFacts, connection: Connection, tls: SSLContext | None, texts: Texts, *, uses_ssh: bool
 ) -> MemberFacts:
-    """The member with its metrics, clock and quota. Raises like `fetch_metrics`."""
+    """Add a member's metrics, clock and quota. Raises like `fetch_metrics`.
+
+    If its URL does not serve them, they are read on its host, where they may have a listener of their own.
+    """
     try:
         metrics, clock = fetch_metrics(connection.metrics_url(member.name, member.endpoint), tls)
+    except TimeoutError:
+        raise  # a member that hangs would also do so on its host
     except (OSError, HTTPException, ValueError) as error:
-        if isinstance(error, TimeoutError):
-            raise
         # Imported late: `status` rarely needs it.
         from balsad.balsadm.performance.host_probe import probe_of, why_no_metrics
 
         known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
+        may_use_ssh = uses_ssh and connection.cluster is not None
         try:
-            if (probe := probe_of(known, connection, uses_ssh=uses_ssh and connection.cluster is not None)) is None:
+            probe = probe_of(known, connection, uses_ssh=may_use_ssh)
+            if probe is None:
                 raise Problem("top-host-skipped") from error
             metrics, clock = probe.read_metrics()
         except Problem as problem:
             raise ValueError(why_no_metrics(texts, why_unreachable(error), problem)) from problem
-    quota = member.quota or max(0, int(metrics.value("etcd_server_quota_backend_bytes") or 0))
-    return replace(member, metrics=metrics, clock=clock, quota=quota)
+
+    # Before 3.6, only the metrics have the quota. A negative one is disabled.
+    quota = metrics.value("etcd_server_quota_backend_bytes")
+    if not member.quota and quota is not None and quota > 0:
+        member = replace(member, quota=int(quota))
+    return replace(member, metrics=metrics, clock=clock)
 
 
 def connect(url: str) -> None:
@@ -70,12 +79,10 @@ def connect(url: str) -> None:
 def presented_certificates(
     places: Sequence[tuple[str, str]], tls: SSLContext
 ) -> list[tuple[str, CertificateFacts | str]]:
-    """For each (name, URL) with TLS, the name and its certificate or the reason for the failure."""
+    """Connect to each (name, URL) with TLS. Returns the name with the certificate, or with the reason for a failure."""
     secure = [(about, url) for about, url in places if url.startswith("https://")]
-    return [
-        (about, result)
-        for (about, _), result in map_concurrently(secure, lambda place: _presented_certificate(*place, tls))
-    ]
+    results = map_concurrently(secure, lambda place: _presented_certificate(*place, tls))
+    return [(about, result) for (about, _url), result in results]
 
 
 def _presented_certificate(about: str, endpoint: str, tls: SSLContext) -> CertificateFacts:
@@ -86,17 +93,17 @@ def _presented_certificate(about: str, endpoint: str, tls: SSLContext) -> Certif
         routes.connect(host, url.port or 443, REQUEST_S) as plain,
         tls.wrap_socket(plain, server_hostname=host) as secure,
     ):
-        return _read(about, secure.getpeercert(binary_form=True) or b"", host)
+        return _parse_certificate(about, secure.getpeercert(binary_form=True) or b"", host)
 
 
 def stored_certificate(path: str) -> CertificateFacts:
     """The certificate in a file. Raises OSError, ValueError."""
     with open(path, "rb") as file:
-        return _read(path, file.read())
+        return _parse_certificate(path, file.read())
 
 
-def _read(about: str, data: bytes, host: str = "") -> CertificateFacts:
-    """A certificate in DER or PEM. Raises ValueError."""
+def _parse_certificate(about: str, data: bytes, host: str = "") -> CertificateFacts:
+    """Parse a certificate in DER or PEM, and check its names if a `host` has presented it. Raises ValueError."""
     from cryptography import x509
 
     from balsad.balsadm.operations.certs import pem

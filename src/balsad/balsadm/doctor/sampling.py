@@ -1,10 +1,9 @@
-"""The sample of `doctor`, with what the guard has recently read of the members' hosts."""
+"""Samples the members' performance for `doctor`, and adds what the guard has recently read of their hosts."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -24,14 +23,11 @@ _SAME_START_S: Final = 2.0
 
 
 def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids: Sequence[str]) -> Facts:
-    """Of the members that respond or hang: one with a stalled disk may still serve its metrics.
-
-    `ids` are the checks that were requested by name.
-    """
+    """Add a sample of the running members to the facts. It takes longer if checks were requested by their `ids`."""
     facts, session = survey.facts, sources.session
-    members = reachable_members(
-        [status for status in survey.members if status.is_alive or status.health is Health.HUNG]
-    )
+    # A member that hangs on a stalled disk may still serve its metrics.
+    running = [status for status in survey.members if status.is_alive or status.health is Health.HUNG]
+    members = reachable_members(running)
     if not members:
         return facts
     sampler = Sampler(
@@ -47,31 +43,42 @@ def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids:
         sample = session.call(sampler.observe(WINDOW_S if ids else _SAMPLE_S))
     finally:
         session.call(sampler.close())
-    sample = with_recorded_usage(sample, _latest_recorded(session.connection.title, sample.end))
+    if (recorded := _latest_recorded(session.connection.title, sample.end)) is not None:
+        sample = with_recorded_usage(sample, recorded)
     gaps = [gap for gap in sample.gaps if gap.source == RESOURCES and RESOURCES in needs(ids)]
     unread = (Unread(source=RESOURCES, about=gap.about, reason=gap.reason) for gap in gaps)
     return replace(facts, sample=sample, unread=(*facts.unread, *unread))
 
 
 def with_recorded_usage(sample: ClusterSample, recorded: ClusterSample) -> ClusterSample:
-    """The guard's own check uses no ssh, but its sampler does, and has seen for longer how fast a volume fills."""
+    """Complete a sample with the hosts' resource usage that the guard has recorded.
+
+    The guard's own check uses no ssh, but its sampler does, and has seen for longer how fast a volume fills.
+    """
     members, gaps = [], list(sample.gaps)
     for member in sample.members:
         other = next((other for other in recorded.members if _is_same_process(member, other)), None)
-        members.append(member if other is None else _with_recorded(member, other))
-        if other is not None and member.usage is None:
+        if other is None:
+            members.append(member)
+            continue
+        members.append(_with_recorded(member, other))
+        if member.usage is None:  # the recorded usage comes with its own list of what was not read
             gaps = [gap for gap in gaps if (gap.source, gap.about) != (RESOURCES, member.name)]
             gaps += [gap for gap in recorded.gaps if (gap.source, gap.about) == (RESOURCES, member.name)]
     return replace(sample, members=tuple(members), gaps=tuple(gaps))
 
 
-def _latest_recorded(cluster: str, now: float) -> ClusterSample:
-    with suppress(Problem):  # the guard reports a damaged store
-        if os.path.exists(path := store_path(cluster)):
-            with open_store(path) as store:
-                if samples := store.between(now - _RECENT_S, now):
-                    return samples[-1]
-    return ClusterSample(start=now, end=now)
+def _latest_recorded(cluster: str, now: float) -> ClusterSample | None:
+    """Read the guard's last sample, if it is recent."""
+    try:
+        path = store_path(cluster)
+        if not os.path.exists(path):
+            return None
+        with open_store(path) as store:
+            samples = store.between(now - _RECENT_S, now)
+    except Problem:  # the guard reports a damaged store, and the new sample keeps its own gaps
+        return None
+    return samples[-1] if samples else None
 
 
 def _is_same_process(member: MemberSample, recorded: MemberSample) -> bool:
@@ -80,13 +87,13 @@ def _is_same_process(member: MemberSample, recorded: MemberSample) -> bool:
 
 
 def _with_recorded(member: MemberSample, recorded: MemberSample) -> MemberSample:
+    """Take the recorded usage if the member has none, and otherwise only the growth of its volumes."""
     if member.usage is None or recorded.usage is None:
         return replace(member, usage=recorded.usage, addresses=recorded.addresses, log_bytes=recorded.log_bytes)
     growing = {volume.path: volume for volume in recorded.usage.volumes if volume.growth_per_s}
-    volumes = (
-        replace(volume, growth_per_s=seen.growth_per_s, observed_s=seen.observed_s)
-        if (seen := growing.get(volume.path))
-        else volume
-        for volume in member.usage.volumes
-    )
+    volumes = []
+    for volume in member.usage.volumes:
+        if (seen := growing.get(volume.path)) is not None:
+            volume = replace(volume, growth_per_s=seen.growth_per_s, observed_s=seen.observed_s)
+        volumes.append(volume)
     return replace(member, usage=replace(member.usage, volumes=tuple(volumes)))

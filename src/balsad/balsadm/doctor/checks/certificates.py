@@ -6,11 +6,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
-from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding
 
 
 def ca_expiry(facts: Facts) -> Iterator[Finding]:
-    """The CA file that balsadm connects with. Members do not present theirs."""
+    """Check the CA file that balsadm connects with. Members do not present theirs."""
     if not facts.ca_file:
         return
     from balsad.balsadm.operations.certs import defects, pem  # slow to import, and only needed with TLS
@@ -20,23 +20,30 @@ def ca_expiry(facts: Facts) -> Iterator[Finding]:
 
 
 def cert_usage(facts: Facts) -> Iterator[Finding]:
-    incomplete = [certificate for certificate in facts.certificates if len(certificate.usages) < 2]
-    if not incomplete:
-        return
+    """Report certificates that lack a key usage which they need: one finding for each member, an error if any."""
+    findings: dict[str, Finding] = {}
+    for certificate in facts.certificates:
+        is_for_server_and_client = len(certificate.usages) >= 2
+        if is_for_server_and_client:
+            continue
+        for defect in _usage_defects(certificate):
+            if defect.severity == "error" or certificate.about not in findings:
+                findings[certificate.about] = replace(defect, remedy="balsadm certs")
+    yield from findings.values()
+
+
+def _usage_defects(certificate: CertificateFacts) -> list[Finding]:
+    """Check a certificate for the role in which it was seen."""
     from balsad.balsadm.operations.certs.defects import usage_defects
     from balsad.balsadm.operations.certs.inventory import Role
 
-    findings: dict[str, Finding] = {}
-    for certificate in incomplete:
-        about, usages = certificate.about, certificate.usages
-        role = Role.PEER if certificate.is_peer else Role.SERVER if certificate.host else Role.CLIENT
-        defects = list(usage_defects(about, usages, [role]))
-        if certificate.is_peer and not defects:
-            # Only a warning: the member may dial with a separate --peer-client-cert-file.
-            defects = [
-                replace(defect, severity="warning") for defect in usage_defects(about, usages, [Role.PEER_CLIENT])
-            ]
-        for defect in defects:
-            if defect.severity == "error" or about not in findings:
-                findings[about] = replace(defect, remedy="balsadm certs")
-    yield from findings.values()
+    def defects_as(role: Role) -> list[Finding]:
+        return list(usage_defects(certificate.about, certificate.usages, [role]))
+
+    if not certificate.is_peer:
+        # One that no host has presented is balsadm's own.
+        return defects_as(Role.SERVER if certificate.host else Role.CLIENT)
+    if defects := defects_as(Role.PEER):
+        return defects
+    # Only a warning: the member may dial with a separate --peer-client-cert-file.
+    return [replace(defect, severity="warning") for defect in defects_as(Role.PEER_CLIENT)]

@@ -17,24 +17,29 @@ _OLD_HOURS: Final = 25
 
 
 def no_backup(facts: Facts) -> Iterator[Finding]:
+    """Report a target without a verified backup."""
     if facts.backups is not None and all(backup.state != "proven" for backup in facts.backups):
         yield Finding(id="no-backup", remedy="balsadm backup run")
 
 
 def backup_old(facts: Facts) -> Iterator[Finding]:
+    """Report that the newest verified backup is over a day old."""
     verified_times = [backup.taken for backup in facts.backups or () if backup.state == "proven"]
-    hours = int((facts.now - max(verified_times)) // _HOUR_S) if verified_times else 0
+    if not verified_times:  # `no_backup` reports that
+        return
+    hours = int((facts.now - max(verified_times)) // _HOUR_S)
     if hours >= _OLD_HOURS:
         yield Finding(id="backup-old", remedy="balsadm protect", facts={"age": f"{hours}h"})
 
 
 def backup_unproven(facts: Facts) -> Iterator[Finding]:
+    """Report that the newest backup has not passed a restore test."""
     if facts.backups and max(facts.backups, key=lambda backup: backup.taken).state != "proven":
         yield Finding(id="backup-unproven", remedy="balsadm backup verify --restore-test")
 
 
 def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
-    """It is an error if the target's directory has lost the backups, and otherwise a warning."""
+    """Report a target that cannot be read: as an error if its directory has lost the backups, or else as a warning."""
     if unmounted := from_backup_target("backup-target-unreachable")(facts):
         yield from unmounted
         return
@@ -45,12 +50,14 @@ def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
 
 
 def data_lost(facts: Facts) -> Iterable[Finding]:
-    """Only with a quorum: a member that is cut off is behind the backups without having lost anything."""
+    """Report that the backups have writes which the cluster lacks, unless a comparison or a choice has cleared them."""
+    if not facts.has_quorum:  # a member that is cut off is behind the backups without having lost anything
+        return ()
     backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
-    is_chosen = any(copy.is_settled or copy.comparison for copy in backups) and not any(
-        copy.is_missed for copy in backups
-    )
-    return from_backup_target("data-lost")(facts) if facts.has_quorum and not is_chosen else ()
+    is_decided = any(copy.is_settled or copy.comparison is not None for copy in backups)
+    if is_decided and not any(copy.is_missed for copy in backups):
+        return ()
+    return from_backup_target("data-lost")(facts)
 
 
 def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:
@@ -59,6 +66,7 @@ def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:
 
 
 def backup_same_disk(facts: Facts) -> Iterator[Finding]:
+    """Report that the only backups are on the disk of the member's data."""
     if facts.backups and facts.machine is not None and facts.machine.shares_disk and facts.copy_health is None:
         remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
@@ -66,7 +74,7 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
 
 # ---- an unfinished repair
 
-_OF_MEMBERS: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--initial-cluster)| etcdctl member ")
+_INTERFERING: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--initial-cluster)| etcdctl member ")
 """Remedies that would interfere with an unfinished repair."""
 
 
@@ -81,8 +89,9 @@ def repair_unfinished(facts: Facts) -> Iterator[Finding]:
 
 
 def beside_repair(facts: Facts, finding: Finding) -> Finding:
-    """The finding, with a remedy that does not interfere with an unfinished repair."""
-    commands = (finding.remedy, finding.otherwise)
-    if facts.repair is None or "situation" in finding.facts or not any(map(_OF_MEMBERS.search, commands)):
+    """Replace a finding's remedy by the situation's command if it would interfere with an unfinished repair."""
+    is_from_table = "situation" in finding.facts  # the table of situations knows about the repair
+    interferes = any(_INTERFERING.search(command) for command in (finding.remedy, finding.otherwise))
+    if facts.repair is None or is_from_table or not interferes:
         return finding
     return replace(finding, remedy=situation_of(facts).command, otherwise="")

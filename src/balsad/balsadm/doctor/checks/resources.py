@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
@@ -16,6 +17,8 @@ _HALF_FULL: Final = 0.5
 _NEARLY_FULL: Final = 0.9
 _SPAN_S_MIN: Final = _DAY_S
 """Growth over a shorter period is no basis for a forecast in days."""
+_SHRUNK: Final = 0.95
+"""A file below this share of its previous size was defragmented."""
 _FREE_BYTES_MIN: Final = 100_000_000
 _REVISIONS_MAX: Final = 100_000
 
@@ -26,37 +29,47 @@ def alarm_space(facts: Facts) -> Iterator[Finding]:
 
 
 def space_forecast(facts: Facts) -> Iterator[Finding]:
-    """A forecast for the fullest member, from the sizes of its backups."""
-    if "NOSPACE" in facts.alarms.values():
-        return
+    """Report the fullest member if it has reached its quota, is near it, or will reach it soon."""
     limited = [member for member in facts.responding if member.quota]
-    for member in sorted(limited, key=lambda candidate: candidate.size / candidate.quota, reverse=True)[:1]:
-        quota = member.quota
-        share = member.size / quota
-        rate = _growth(facts, member)
-        days = (quota - member.size) / rate / _DAY_S if rate > 0 else None
-        is_nearly_full = (member.in_use or member.size) / quota >= _NEARLY_FULL
-        is_full = share >= 1  # etcd compares the file's size with the quota, whatever is free inside it
-        if is_full or is_nearly_full or (share >= _HALF_FULL and days is not None and days <= _SOON_DAYS):
-            fields = {"share": int(100 * share), "days": "?" if days is None else str(max(0, int(days)))}
-            if is_full or days is None:
-                fields["state"] = "full" if is_full else "nearly-full"
-            severity = "error" if is_full else "warning"
-            yield Finding(id="space-forecast", about=member.name, severity=severity, remedy=_RECOVER, facts=fields)
+    if not limited or "NOSPACE" in facts.alarms.values():
+        return
+    member = max(limited, key=lambda candidate: candidate.size / candidate.quota)
+    share = member.size / member.quota
+    days = _days_until_full(facts, member)
+    is_full = share >= 1  # etcd compares the file's size with the quota, whatever is free inside it
+    is_nearly_full = (member.in_use or member.size) / member.quota >= _NEARLY_FULL
+    is_full_soon = share >= _HALF_FULL and days is not None and days <= _SOON_DAYS
+    if not (is_full or is_nearly_full or is_full_soon):
+        return
+
+    fields = {"share": int(100 * share), "days": "?" if days is None else str(int(days))}
+    if is_full:
+        fields["state"] = "full"
+    elif days is None:
+        fields["state"] = "nearly-full"
+    severity = "error" if is_full else "warning"
+    yield Finding(id="space-forecast", about=member.name, severity=severity, remedy=_RECOVER, facts=fields)
 
 
-def _growth(facts: Facts, member: MemberFacts) -> float:
-    """Bytes per second since the file last shrank; 0 without enough data."""
-    taken = sorted(
-        (backup.taken, backup.size) for backup in facts.backups or () if backup.member == member.name and backup.size
-    )
-    sizes = [*taken, (facts.now, member.size)]
-    start = max((at for at in range(1, len(sizes)) if sizes[at][1] < 0.95 * sizes[at - 1][1]), default=0)
-    (began, first), (now, last) = sizes[start], sizes[-1]
-    return (last - first) / (now - began) if now - began >= _SPAN_S_MIN else 0.0
+def _days_until_full(facts: Facts, member: MemberFacts) -> float | None:
+    """Extrapolate the sizes of a member's backups since its file last shrank. None without growth or enough data."""
+    backups = [backup for backup in facts.backups or () if backup.member == member.name and backup.size]
+    sizes = sorted((backup.taken, backup.size) for backup in backups)
+    sizes.append((facts.now, member.size))
+    start_time, start_size = sizes[0]
+    for (_, previous_size), (time, size) in pairwise(sizes):
+        if size < _SHRUNK * previous_size:
+            start_time, start_size = time, size
+
+    span_s = facts.now - start_time
+    if span_s < _SPAN_S_MIN or member.size <= start_size:
+        return None
+    bytes_per_s = (member.size - start_size) / span_s
+    return max(0, member.quota - member.size) / bytes_per_s / _DAY_S
 
 
 def fragmented(facts: Facts) -> Iterator[Finding]:
+    """Report each large database of which more than half is free space."""
     for member in facts.responding:
         free = member.size - member.in_use
         if member.size > _FREE_BYTES_MIN and 2 * free > member.size:
@@ -65,7 +78,7 @@ def fragmented(facts: Facts) -> Iterator[Finding]:
 
 
 def no_compaction(facts: Facts) -> Iterator[Finding]:
-    """The history was never compacted. A Kubernetes API server compacts it; other users must configure that."""
+    """Report a long history that was never compacted. Only Kubernetes does that without being configured to."""
     compacted = [key_hash.compacted for key_hash in facts.hashes]
     for member in facts.responding:
         value = None if member.metrics is None else member.metrics.value("etcd_debugging_mvcc_compact_revision")
@@ -92,29 +105,37 @@ def from_sample(check_id: str) -> Callable[[Facts], Iterator[Finding]]:
         if facts.sample is not None:
             from balsad.balsadm.performance.diagnosis import find_causes  # `status` does not need it
 
-            round_trip_s_max = int(facts.flags.get("election-timeout") or _ELECTION_MS) / 1000 / 10
+            election_s = int(facts.flags.get("election-timeout") or _ELECTION_MS) / 1000
+            round_trip_s_max = election_s / 10  # as etcd's tuning guide asks
             yield from (finding for finding in find_causes(facts.sample, round_trip_s_max) if finding.id == check_id)
 
     return check
 
 
 def leader_changes(facts: Facts) -> Iterator[Finding]:
-    """Leader changes per hour, according to the member that saw the most."""
-    rates = []
+    """Report frequent leader changes, according to the member that has seen the most per hour."""
+    observations = []
     for member in facts.responding:
-        changes = member.metrics and member.metrics.value("etcd_server_leader_changes_seen_total")
-        began = member.metrics and member.metrics.value("process_start_time_seconds")
-        if changes and began:
-            hours = max(1.0, (facts.now - began) / 3600)
-            rates.append((changes / hours, int(changes), round(hours)))
-    if rates and max(rates)[0] > _CHANGES_AN_HOUR_MAX and max(rates)[1] >= _CHANGES_MIN:
-        _, count, hours_seen = max(rates)
+        if member.metrics is None:
+            continue
+        changes = member.metrics.value("etcd_server_leader_changes_seen_total")
+        started_at = member.metrics.value("process_start_time_seconds")
+        if changes and started_at:
+            hours = max(1.0, (facts.now - started_at) / 3600)
+            observations.append((changes / hours, int(changes), round(hours)))
+    if not observations:
+        return
+    per_hour, count, hours_seen = max(observations)
+    if per_hour > _CHANGES_AN_HOUR_MAX and count >= _CHANGES_MIN:
         remedy = "balsadm doctor disk-slow peer-slow"
         yield Finding(id="leader-changes", remedy=remedy, facts={"count": count, "hours": hours_seen})
 
 
 def applied_behind(facts: Facts) -> Iterator[Finding]:
-    """A member that served a linearizable read is not behind: its status was merely sampled earlier."""
+    """Report the members that have applied far fewer entries than another.
+
+    A member that served a linearizable read is not behind: its status was merely sampled earlier.
+    """
     newest = max((member.applied for member in facts.members if member.is_alive), default=0)
     for member in facts.responding:
         behind = newest - member.applied

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import date
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding, is_loopback
-
-if TYPE_CHECKING:
-    from ipaddress import IPv4Address, IPv6Address
 
 _DAY_S: Final = 86400
 _SOON_DAYS: Final = 30
@@ -18,7 +15,7 @@ _SIGN: Final = "openssl x509 -req -copy_extensions copyall -CA ca.pem -CAkey ca-
 
 
 def cert_expiry(facts: Facts) -> Iterator[Finding]:
-    """A member may present two certificates; the finding is about the one that expires first."""
+    """Report certificates that expire soon, or have expired. Of a member's two, only the earlier one counts."""
     first: dict[str, CertificateFacts] = {}
     for certificate in sorted(facts.certificates, key=lambda certificate: certificate.expires_at):
         first.setdefault(certificate.about, certificate)
@@ -39,25 +36,36 @@ def cert_expiry(facts: Facts) -> Iterator[Finding]:
 
 
 def cert_names(facts: Facts) -> Iterator[Finding]:
+    """Report each certificate that does not name the host which presents it."""
     for certificate in facts.certificates:
         if certificate.is_for_host:
             continue
-        names = ",".join(
-            f"{'DNS' if _ip(name) is None else 'IP'}:{name}" for name in (*certificate.names, certificate.host)
-        )
+        names = ",".join(_alt_name(name) for name in (*certificate.names, certificate.host))
         request = f"openssl req -new -key etcd-key.pem -subj /CN=etcd -addext {quote(f'subjectAltName={names}')}"
         fields = {"host": certificate.host, "names": ", ".join(certificate.names) or "-"}
         remedy, by_hand = "balsadm certs renew", f"{request} | {_SIGN}"
         yield Finding(id="cert-names", about=certificate.about, remedy=remedy, otherwise=by_hand, facts=fields)
 
 
+def _alt_name(host: str) -> str:
+    """Write a host in the syntax of OpenSSL's subjectAltName."""
+    from ipaddress import ip_address  # imported late: `status` does not need it
+
+    try:
+        ip_address(host)
+    except ValueError:
+        return f"DNS:{host}"
+    return f"IP:{host}"
+
+
 # ---- the machine
 
+_CRON_TIME_FIELDS: Final = 5
 _STALE_DAYS: Final = 30
 
 
 def open_to_all(facts: Facts) -> Iterator[Finding]:
-    """One such address is enough to read and write everything."""
+    """Report a client URL at which other machines can read and write everything, without TLS or a password."""
     urls = [url for member in facts.members for url in member.client_urls if url.startswith("http://")]
     reached = [url for url in urls if not is_loopback(url)]
     if reached and facts.has_users is False:
@@ -67,26 +75,25 @@ def open_to_all(facts: Facts) -> Iterator[Finding]:
         yield Finding(id="open-to-all", about=reached[0], remedy=remedy)
 
 
-def _ip(host: str) -> IPv4Address | IPv6Address | None:
-    from ipaddress import ip_address  # imported late: `status` does not need it
-
-    try:
-        return ip_address(host)
-    except ValueError:
-        return None
-
-
 def cron_every_minute(facts: Facts) -> Iterator[Finding]:
-    """`* 0 * * *` is meant as "at midnight" and runs 60 times from then on."""
-    for line in facts.machine.cron if facts.machine is not None else ():
+    """Report an etcd job with a schedule like `* 0 * * *`, which is meant as "at midnight" and runs 60 times."""
+    if facts.machine is None:
+        return
+    for line in facts.machine.cron:
         fields = line.text.split()
-        if len(fields) > 5 and fields[0] == "*" and fields[1] != "*" and "etcd" in line.text.lower():
+        if len(fields) <= _CRON_TIME_FIELDS or "etcd" not in line.text.lower():
+            continue
+        minute, hour = fields[:2]
+        if minute == "*" and hour != "*":
             remedy = line.text.strip().replace("*", "0", 1)
             yield Finding(id="cron-every-minute", about=line.path, remedy=remedy, facts={"line": line.text.strip()})
 
 
 def stale_dirs(facts: Facts) -> Iterator[Finding]:
-    for aside in facts.machine.old_data_dirs if facts.machine is not None else ():
+    """Report data that was moved aside long ago."""
+    if facts.machine is None:
+        return
+    for aside in facts.machine.old_data_dirs:
         days = int((facts.now - aside.changed) // _DAY_S)
         if days >= _STALE_DAYS:
             yield Finding(id="stale-dirs", about=aside.path, remedy=f"rm -r {quote(aside.path)}", facts={"days": days})
