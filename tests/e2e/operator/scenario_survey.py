@@ -18,6 +18,7 @@ import traceback
 from functools import partial
 from pathlib import Path
 from random import Random
+from urllib.request import urlopen
 
 from balsad.balsadm.survey.table import actions
 from tests.kit.random_operator.botched import BotchedRepair
@@ -128,7 +129,7 @@ class Stage:
 
 @scene(size=3)
 def quiet(stage):
-    """Old copies of this cluster, also packed or half written, a neighbour, and a member that was removed."""
+    """Old copies of this cluster, also packed or half written, a staging cluster made of one, and a removed member."""
     first, _, removed = stage.hosts
     stage.save_from_cron(first)
     first.path(SNAPSHOT).with_name("etcd-broken.db").write_bytes(os.urandom(8224))
@@ -139,7 +140,11 @@ def quiet(stage):
     shutil.copytree(first.path(MEMBER), first.path(f"{MEMBER}.old"))
     first.start()
     peer_url = f"http://{first.address}:2382"
+    flags = {"name": "m1", "initial_cluster": f"m1={peer_url}", "initial_advertise_peer_urls": peer_url}
+    first.restore_snapshot(str(first.path(SNAPSHOT)), str(first.path("/srv/events")), **flags)
     first.install_neighbour(f"http://{first.address}:2381", peer_url, {"initial-cluster": f"m1={peer_url}"})
+    staging_write = json.dumps({"key": encode("staging")}).encode()
+    wait_for_success(lambda: urlopen(f"http://{first.address}:2381/v3/kv/put", staging_write).close(), (OSError,))
     stage.write("second")
     removed.kill()
     stage.write("third")
@@ -170,6 +175,7 @@ def emptied(stage):
     host.path(SNAPSHOT).unlink()
     stage.run(f"{stage.stops_at('writes-elsewhere', 1)} --yes")
     assert stage.has("first")
+    assert "key-loss.by-prefix" in stage.messages, "the emptied cluster's keys cannot be merged"
 
 
 @scene(actions.KeepCurrent)
@@ -205,6 +211,27 @@ def rolled_back_and_compacted(stage):
     stage.compact()
     stage.stops_at("two-histories", 3)
     assert stage.run(f"recover member {holder.name} --dry-run")["result"]["lost_writes"]["state"] == "some"
+
+
+@scene()
+def all_disks_rolled_back(stage):
+    """Only a snapshot has the lost key. No file time shows the rollback, and no sampled write can be looked up."""
+    (host,) = stage.hosts
+    stage.beat(3)
+    host.stop()
+    earlier = {path: path.read_bytes() for path in host.path(MEMBER).rglob("*") if path.is_file()}
+    host.start()
+    stage.write("late", 1)
+    stage.beat(20)
+    stage.save_from_cron(host)
+    os.utime(host.path(SNAPSHOT), (time.time() + 60,) * 2)
+    host.stop()
+    for path, content in earlier.items():
+        path.write_bytes(content)
+    host.start()
+    stage.write("new", 1)
+    stage.beat(40)
+    assert stage.stops_at("writes-elsewhere", 1) == f"restore m1:{SNAPSHOT} --merge"
 
 
 @scene(actions.UnsetForce)

@@ -12,6 +12,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members, visiting_hosts
@@ -65,6 +66,8 @@ def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) 
     if sampled.match is Match.DIFFERENT:
         return False
     whole = search.with_log(read)
+    if whole.may_have_v2_keys and data_dir_of(db_path) is None:
+        return False  # the merge of a snapshot has not listed them
     if has_last_write(Screening(position=whole.position, sampled=sampled)):
         return True
     own_keys = search.or_unknown(lambda: read_keys(whole))

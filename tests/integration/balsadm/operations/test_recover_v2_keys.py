@@ -10,7 +10,7 @@ import pytest
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
-from tests.kit.waiting import TIMEOUT_S
+from tests.kit.waiting import TIMEOUT_S, wait_for_success
 
 pytestmark = pytest.mark.long
 
@@ -63,3 +63,32 @@ def test_v2_keys_survive_each_rebuild_from_files_and_a_snapshot_states_their_los
 
         assert damaged["state"] == "some"
         assert {loss["member"]: loss.get("count") for loss in damaged["v2"]} == {"m1": 3, "m2": None}
+
+
+def test_v2_keys_that_only_an_old_directory_has_are_reported(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", "--snapshot-count=5", size=1) as cluster:
+        (host,) = cluster.hosts
+
+        def start_and_write(key, heartbeats):
+            host.start()
+            wait_for_success(lambda: v2(host, "PUT", key, value="1"), OSError)
+            for number in range(heartbeats):
+                v2(host, "PUT", "/service/leader", value=f"{key}{number}", ttl=3600)
+
+        v2(host, "PUT", "/service/config", value="shared")
+        host.stop()
+        shutil.copytree(host.data_dir, tmp_path / "earlier")
+        start_and_write("/orders/lost", 10)
+        assert balsadm("recover").code == 0
+        host.stop()
+        host.data_dir.rename(tmp_path / "m1.bak")
+        (tmp_path / "earlier").rename(host.data_dir)
+        start_and_write("/users/new", 30)
+
+        reported = balsadm("recover", "-w", "json")
+
+    assert reported.code == 1
+    assert [copy["prefixes"] for copy in reported.json["result"]["copies"]] == [
+        [{"prefix": "/users/", "count": 1}],
+        [{"prefix": "/orders/", "count": 1}],
+    ]

@@ -6,7 +6,8 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.comparison import compare, with_v2
+from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, SettledRecord, parse_origin, parse_record
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
@@ -30,7 +31,7 @@ NOW = 1000 * DAY
 
 def position(revision, index, voters="123"):
     members = tuple(KnownMember(name=id, id=id) for id in voters)
-    return DataPosition(name="", revision=revision, db_revision=revision, db_index=index, members=members)
+    return DataPosition(name="", revision=revision, db_revision=revision, index=index, db_index=index, members=members)
 
 
 def origin(days_old, **fields):
@@ -57,6 +58,13 @@ SCREENS = {
     "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
     "higher revision": (file(0), Screening(position=position(501, 590)), YOUNG, Sign.AHEAD),
     "higher index": (file(0), Screening(position=position(50, 601)), YOUNG, Sign.AHEAD),
+    "higher term": (
+        file(0),
+        Screening(position=replace(PAST.position, commit=60, terms=((1, 9),))),
+        YOUNG,
+        Sign.AHEAD,
+    ),
+    "v2 keys": (FORMER, replace(PAST, is_confirmed=True, has_unconfirmed_v2=True), ESTABLISHED, Sign.LEFT),
     "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, Sign.OTHER_WRITE),
     "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, Sign.REVISION_JUMP),
     "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
@@ -114,6 +122,15 @@ def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_his
 
     assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).is_missed
     assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).is_missed
+
+
+def test_v2_keys_are_missed_after_a_restore_but_not_after_their_deletion_for_an_upgrade():
+    comparison = with_v2(compare(shared().keys(), shared().keys()), V2State().key_set(), shared().keys())
+    directory = replace(file(2, CopyKind.DIRECTORY), comparison=comparison)
+    screening = replace(PAST, is_confirmed=True, has_unconfirmed_v2=True)
+
+    assert relate(directory, screening, RESTORED) is Relation.AHEAD
+    assert relate(directory, screening, ESTABLISHED) is Relation.CONTAINED
 
 
 def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():

@@ -68,26 +68,30 @@ def _describe(output: Output, copy: DataCopy) -> tuple[str, ...]:
 def _key_cells(output: Output, copy: DataCopy, side: Side | None) -> tuple[str, str]:
     if side is None:
         return "-", output.text("copy.continued", name=copy.continued_by) if copy.continued_by else "-"
-    return f"{side.key_count:,}", f"{len(side.own):,}: {describe_keys(side.own)}" if side.own else "0"
+    own = [*side.own, *side.own_v2]
+    return f"{side.key_count:,}", f"{len(own):,}: {describe_keys(own)}" if own else "0"
 
 
 def _fields(copy: DataCopy, side: Side | None) -> dict[str, object]:
     fields = {**copy.fields, "owner": copy.owner, "continued_by": copy.continued_by}
     if side is not None:
-        prefixes = [{"prefix": prefix, "count": count} for prefix, count in group_keys(side.own)[:_PREFIXES_MAX]]
-        fields |= {"keys": side.key_count, "own_keys": len(side.own), "prefixes": prefixes}
+        groups = group_keys([*side.own, *side.own_v2])
+        prefixes = [{"prefix": prefix, "count": count} for prefix, count in groups[:_PREFIXES_MAX]]
+        fields |= {"keys": side.key_count, "own_keys": side.own_count, "prefixes": prefixes}
     return fields
 
 
 def _say_differences(output: Output, name: str, current: str, comparison: Comparison) -> None:
-    if comparison.common is None:
+    if not comparison.is_related:
         output.say("copy.unrelated", name=name, current=current)
     if conflicts := comparison.conflicts:
         output.say(
             "copy.conflicts", name=name, current=current, count=len(conflicts), prefixes=describe_keys(conflicts)
         )
     for own, other, side in ((name, current, comparison.theirs), (current, name, comparison.ours)):
-        if side.own and side.is_continued:
+        if side.own_v2:
+            output.say("copy.v2", name=own, count=len(side.own_v2), prefixes=describe_keys(side.own_v2))
+        if side.own_count and side.is_continued:
             output.say("copy.doubtful", name=own)
         if side.deleted:
             output.say(

@@ -36,6 +36,8 @@ _TIMELINES_MAX: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class BackupCopy:
+    """The end of one timeline, with what is needed to screen and to download it."""
+
     copy: DataCopy
     anchor: Anchor
     archive: Archive
@@ -43,7 +45,10 @@ class BackupCopy:
 
 
 def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupCopy]:
-    """Since balsadm's last rebuild. Each has the relation that the target itself records. Raises Problem."""
+    """Yield the cluster's newest timelines since balsadm's last rebuild, from all targets. Raises Problem.
+
+    Each has the relation that its target records: UNKNOWN after a break, and otherwise CONTAINED.
+    """
     targets = load_targets(settings, patient=False).readable
     for target in targets:
         yield from _timelines_in(target, targets, facts)
@@ -51,53 +56,76 @@ def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupC
 
 def _is_superseded(point: RestorePoint, target: TargetHistory, other: TargetHistory) -> bool:
     """Whether another target has more of a timeline's history, or records that balsadm has replaced it."""
-    ended_ms = point.stored.last_time_ms
-    if any(own.timeline.is_restored and own.timeline.started_ms > ended_ms for own in other.history.timelines):
-        return True
-    same = counterpart(point.stored, target.history, other.history)
-    end = furthest(same) if same else None
-    if end is None or end.revision != point.revision:
-        return end is not None and end.revision > point.revision
-    return newest_target([other, target] if target.settings.is_copy else [target, other]) is other
+    for stored in other.history.timelines:
+        if stored.timeline.is_restored and stored.timeline.started_ms > point.stored.last_time_ms:
+            return True
+    same_timeline = counterpart(point.stored, target.history, other.history)
+    other_end = furthest(same_timeline) if same_timeline else None
+    if other_end is None:
+        return False
+    if other_end.revision != point.revision:
+        return other_end.revision > point.revision
+    # Both have all of it. Only one may report it, and the first target wins a tie.
+    in_configured_order = [other, target] if target.settings.is_copy else [target, other]
+    return newest_target(in_configured_order) is other
 
 
 def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Facts) -> Iterator[BackupCopy]:
-    archive, others = target.archive, [other for other in targets if other is not target]
+    """Yield the timelines of one target that count as copies."""
+    archive = target.archive
+    others = [other for other in targets if other is not target]
     is_behind = any(target.is_behind(other) for other in others)
-    own = addresses_of([*facts.endpoints, *(url for member in facts.members for url in member.client_urls)])
     timelines = target.history.timelines[-_TIMELINES_MAX:]
-    for number, stored in enumerate(timelines, 1):
-        later, point = timelines[number:], furthest(stored)
-        if point is None or set(own).isdisjoint(stored.timeline.addresses or own):
+    for index, stored in enumerate(timelines):
+        successors = timelines[index + 1 :]
+        point = furthest(stored)
+        if point is None or _is_of_other_cluster(stored, facts):
             continue
+        if any(successor.timeline.is_restored for successor in successors):
+            continue  # the operator has confirmed what that restore loses
         if any(_is_superseded(point, target, other) for other in others):
             continue
-        # A number would select the first target's timeline.
+
+        # The usual label is a number, which would select the first target's timeline.
         label = stored.timeline.id if others and target.settings.is_copy else stored.label
-        if not any(successor.timeline.is_restored for successor in later):
-            copy = DataCopy(
-                kind=CopyKind.BACKUP,
-                name=f"timeline:{label}" if later or is_behind else "latest",
-                revision=point.revision,
-                mark=f"{stored.timeline.id}-{point.revision}",
-                written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
-                relation=_recorded_relation(point.revision, later[0]) if later else Relation.CONTAINED,
-                path=archive.target.url,
-                timeline=label,
-            )
-            anchor = newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
-            yield BackupCopy(copy, anchor, archive, point)
+        is_latest = not successors and not is_behind
+        has_break = bool(successors) and _starts_without(successors[0], point.revision)
+        copy = DataCopy(
+            kind=CopyKind.BACKUP,
+            name="latest" if is_latest else f"timeline:{label}",
+            revision=point.revision,
+            mark=f"{stored.timeline.id}-{point.revision}",
+            written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
+            relation=Relation.UNKNOWN if has_break else Relation.CONTAINED,
+            path=archive.target.url,
+            timeline=label,
+        )
+        anchor = newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
+        yield BackupCopy(copy, anchor, archive, point)
 
 
-def _recorded_relation(revision: int, successor: StoredTimeline) -> Relation:
-    """UNKNOWN if the target records a break after this revision."""
+def _is_of_other_cluster(stored: StoredTimeline, facts: Facts) -> bool:
+    """Whether the timeline records addresses, and none is this cluster's."""
+    urls = list(facts.endpoints)
+    for member in facts.members:
+        urls += member.client_urls
+    recorded = set(stored.timeline.addresses)
+    return bool(recorded) and recorded.isdisjoint(addresses_of(urls))
+
+
+def _starts_without(successor: StoredTimeline, revision: int) -> bool:
+    """Whether a timeline records that the cluster was emptied, or went back to before this revision."""
     timeline = successor.timeline
-    is_cut = timeline.has_diverged and 0 < (timeline.fork_revision or timeline.start_revision) < revision
-    return Relation.UNKNOWN if is_cut or timeline.is_emptied else Relation.CONTAINED
+    if timeline.is_emptied:
+        return True
+    parted_at = timeline.fork_revision or timeline.start_revision
+    if not parted_at:  # the record does not say, so the screen of the anchor decides
+        return False
+    return timeline.has_diverged and parted_at < revision
 
 
 async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
-    """Compare a timeline's anchor with the cluster. `client` is None if that does not serve."""
+    """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum."""
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
     has_break = copy.relation is Relation.UNKNOWN
@@ -105,12 +133,14 @@ async def screen_timeline(client: Client | None, backup: BackupCopy, current: Da
         difference = await compare_events(client, anchor, current.revision)
         if difference is None:
             return Screening(position=position, is_confirmed=True)
-        has_break |= difference.reason in DIVERGED or anchor.index > current.index or anchor.term > current.term
+        is_ahead = anchor.index > current.index or anchor.term > current.term
+        if is_ahead or difference.reason in DIVERGED:
+            has_break = True
     return Screening(position=position, sampled=Sampled(Match.DIFFERENT if has_break else Match.UNKNOWN))
 
 
 def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:
-    """Download it. Raises Problem, OSError."""
+    """Download a timeline's backup and changes, and read all keys at its end. Raises Problem, OSError."""
     identities, point = settings.identities(), backup.point
     store = ChangeStore(backup.archive.target, point.stored.timeline.directory, identities)
     with scratch_dir(os.environ, "restores") as directory:

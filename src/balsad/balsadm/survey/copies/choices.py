@@ -1,10 +1,11 @@
-"""This machine's record of the operator's choice, for `status`, which uses no ssh, and for hosts without one.
+"""This machine's record of the copies that the operator has declined or merged.
+
+The members' hosts have such a record too. This one serves `status`, which uses no ssh, and hosts without ssh.
 
     STATE_DIR/choices/CLUSTER_ID.json   {"format": 1, "at": 1798696800.0, "revision": 41, "until": 1798693200.0,
                                          "marks": ["57-61"]}
     STATE_DIR/choices/exported.json     {"format": 1, "at": 1798696800.0, "revision": 1000000041}
 
-`until` is the time of the newest declined copy. A record without `marks` covers all files up to that time.
 The second file describes the last snapshot of `restore --to-file`. Its cluster gets an ID only when it is restored.
 """
 
@@ -28,29 +29,40 @@ _FORMAT: Final = 1
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalChoice:
     at: float
+    """When the choice was made."""
     revision: int
+    """The cluster's revision at that time."""
     until: float | None = None
+    """When the newest declined copy was written."""
     marks: tuple[str, ...] | None = None
+    """The `DataCopy.mark` of each declined copy. A record without them covers all files up to `until`."""
 
 
 def read_choice(name: str, revision: int) -> LocalChoice | None:
-    """The record for a cluster that is at `revision`. None without a valid one, so that the operator is asked again."""
+    """Read the record for a cluster that is at `revision`. `name` is the cluster's ID, or `EXPORTED`.
+
+    Returns None for a missing or damaged record too. That is safe: the operator is asked again.
+    """
     try:
         with open(_path(name), "rb") as file:
             fields = json.load(file)
         choice = of_plain(LocalChoice, fields)
     except (Problem, OSError, ValueError):
         return None
-    return choice if fields.get("format") == _FORMAT and choice.revision <= revision else None
+    if fields.get("format") != _FORMAT:
+        return None
+    if revision < choice.revision:  # the data that was chosen has been replaced since
+        return None
+    return choice
 
 
 def write_choice(name: str, choice: LocalChoice) -> None:
-    """Raises Problem, OSError."""
+    """Replace a record. Raises Problem, OSError."""
     replace_file(_path(name), json.dumps({"format": _FORMAT, **to_plain(choice)}).encode())
 
 
 def record_export(revision: int) -> None:
-    """Raises Problem, OSError."""
+    """Record that `restore --to-file` has written a snapshot at this revision. Raises Problem, OSError."""
     write_choice(EXPORTED, LocalChoice(at=time.time(), revision=revision))
 
 

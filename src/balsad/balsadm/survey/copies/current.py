@@ -5,6 +5,7 @@ That is the data of the serving members; without a quorum, the newest intact log
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
@@ -16,6 +17,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_live_keys
+from balsad.balsadm.history.v2_keys import read_v2_on_host
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -26,7 +28,12 @@ from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_member, look_up_on_host
+from balsad.balsadm.survey.member_files.sampled_writes import (
+    Sample,
+    look_up_in_member,
+    look_up_on_host,
+    read_surviving_puts,
+)
 from balsad.balsadm.survey.member_files.stored_keys import read_member_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.case import INTACT, names_of
@@ -36,10 +43,10 @@ from balsad.errors import PermissionDeniedError, UserEmptyError
 
 
 class Current:
-    """`source` is a serving member, or files."""
+    """The current data: `copy` and `data` describe it, and its log and keys are read on first use."""
 
     def __init__(self, search: CopySearch, source: MemberFacts | ReadCopy) -> None:
-        """Raises Problem if the cluster has stopped serving: its health would be without evidence."""
+        """Describe a serving member, or files. Raises Problem if the cluster has stopped serving."""
         self.search, self.source = search, source
         self._cluster = cluster_of(search)
         if isinstance(source, ReadCopy):
@@ -53,11 +60,12 @@ class Current:
 
     @classmethod
     def find(cls, search: CopySearch) -> Current | None:
-        """None if no data was read. Raises Problem."""
+        """Choose and describe the current data. None if no data was read. Raises Problem."""
         source = _choose_source(search)
         return None if source is None else cls(search, source)
 
     def _ask_position(self, member: MemberFacts) -> DataPosition:
+        """Read the term, index and revision of a serving member."""
         cluster = self._cluster
         if not cluster.serving([member.endpoint]):  # after this read, it has applied all acknowledged writes
             raise Problem("no-answer", endpoints=member.endpoint)
@@ -75,6 +83,7 @@ class Current:
         )
 
     def _describe(self, position: DataPosition) -> CurrentData:
+        """Add what the hosts show: the age of the data, and the copies that were given up for it."""
         search = self.search
         data = CurrentData(position=position, now=search.facts.now, needs_new_cluster=needs_new_cluster(search.case))
         if self.copy.kind is not CopyKind.MEMBER:
@@ -85,43 +94,47 @@ class Current:
 
     @property
     def hosts(self) -> list[MemberHost]:
-        """Of the members that have this data."""
+        """The hosts of the members that have this data."""
         names = {self.copy.name, *names_of(self.search.case.having(Condition.SERVING))}
         names -= {rival.name for rival in self.search.facts.rivals}
         return [host for name, host in sorted(self.search.hosts.items()) if name in names]
 
     def _read_choices(self, origins: Sequence[DataOrigin], oldest: DataOrigin | None) -> Choices:
+        """Combine the records on the hosts with those of this machine."""
         revision = self.copy.revision
-        records = [origin.record for origin in origins if origin.record and origin.record.revision <= revision]
-        marks = {mark for record in records for mark in record.marks}
-        rebuilt_at = max((record.rebuilt_at for record in records if record.rebuilt_at), default=None)
-        until: dict[CopyKind, float] = {}
+        choices = _choices_on_hosts(origins, revision)
 
-        def decline_until(time: float, *kinds: CopyKind) -> None:
-            for kind in kinds:
-                until[kind] = max(time, until.get(kind, time))
-
+        # A choice from before the members got their data was made for other data.
         local = read_choice(self.copy.cluster_id, revision)
         if local is not None and (oldest is None or oldest.created_at <= local.at):
-            marks.update(local.marks or ())
-            if local.marks is None and local.until is not None:
-                decline_until(local.until, CopyKind.SNAPSHOT, CopyKind.DIRECTORY, CopyKind.BACKUP)
+            if local.marks is not None:
+                choices = replace(choices, marks=choices.marks.union(local.marks))
+            elif local.until is not None:
+                choices = _decline_until(choices, local.until, CopyKind.SNAPSHOT, CopyKind.DIRECTORY, CopyKind.BACKUP)
+        if oldest is None:
+            return choices
+
+        # With `restore --to-file`, the operator has chosen among the snapshots and backups of that time.
         export = read_choice(EXPORTED, revision)
-        if export is not None and oldest is not None and int(export.at) <= oldest.created_at:
-            decline_until(export.at, CopyKind.SNAPSHOT, CopyKind.BACKUP)
-        if rebuilt_at is None and oldest is not None and oldest.is_restored and self._is_placed_by_repair(oldest):
-            decline_until(oldest.created_at, *CopyKind)  # a rebuild by a release that wrote no record
-        return Choices(marks=frozenset(marks), rebuilt_at=rebuilt_at, until=until)
+        if export is not None and int(export.at) <= oldest.created_at:
+            choices = _decline_until(choices, export.at, CopyKind.SNAPSHOT, CopyKind.BACKUP)
+
+        # Earlier releases wrote no record of a rebuild.
+        if choices.rebuilt_at is None and oldest.is_restored and self._is_placed_by_repair(oldest):
+            choices = _decline_until(choices, oldest.created_at, *CopyKind)
+        return choices
 
     def _is_placed_by_repair(self, origin: DataOrigin) -> bool:
+        """Whether balsadm has installed the data on the host that has this origin."""
         for host in self.hosts:
             if self.search.origin_of(host) is origin and host.name in self.search.listings:
                 return reading.is_placed_by_repair(self.search.listings[host.name], origin)
         return False
 
     def look_up(self, whole: Sample) -> Sampled:
-        """Raises Problem, RequestError."""
-        source, sample, timeout_s = self.source, whole.until(self.copy.revision), self._cluster.timeout_s
+        """Look up a copy's sampled writes, through the API if that is permitted. Raises Problem, RequestError."""
+        source, timeout_s = self.source, self._cluster.timeout_s
+        sample = whole.until(self.copy.revision)
         if not sample.writes:
             return Sampled()
         if isinstance(source, ReadCopy):
@@ -133,9 +146,16 @@ class Current:
                 raise
             return look_up_on_host(sample, self.search.hosts[source.name])
 
+    def surviving_puts(self, revision: int) -> Sample:
+        """Sample the puts that a copy at this revision must have. Empty without access to the files. Raises Problem."""
+        if isinstance(self.source, ReadCopy):
+            return read_surviving_puts(revision, self.source.host, self.source.db_path)
+        host = self.search.hosts.get(self.source.name)
+        return Sample() if host is None else read_surviving_puts(revision, host)
+
     @cached_property
     def log(self) -> DataPosition | None:
-        """That of a serving member is transferred on first use."""
+        """The current log; None if it cannot be read. That of a serving member is transferred on first use."""
         if isinstance(self.source, ReadCopy):
             return self.source.position
         if self.source.name in self.search.hosts:
@@ -151,13 +171,48 @@ class Current:
         host = search.hosts.get(source.name)
         return search.or_unknown(lambda: read_server_keys(search, source.endpoint, host, has_quorum=True))
 
+    @cached_property
+    def v2_keys(self) -> KeySet | Unknown:
+        """The keys of the v2 API. They are read from the files, because that API may be disabled."""
+        source, search = self.source, self.search
+        if isinstance(source, ReadCopy):
+            return search.v2_or_unknown(self.copy.name, lambda: reading.read_v2_keys(source))
+        if source.name not in search.hosts:
+            return Unknown(search.sources.output.text("copy.v2-unknown", name=source.name))
+        return search.v2_or_unknown(source.name, lambda: read_v2_on_host(search.hosts[source.name]))
+
+
+def _choices_on_hosts(origins: Sequence[DataOrigin], revision: int) -> Choices:
+    """Combine the hosts' records. One that is ahead of the cluster's revision was written for other data."""
+    marks: set[str] = set()
+    rebuilds = []
+    for origin in origins:
+        record = origin.record
+        if record is None or record.revision > revision:
+            continue
+        marks.update(record.marks)
+        if record.rebuilt_at is not None:
+            rebuilds.append(record.rebuilt_at)
+    return Choices(marks=frozenset(marks), rebuilt_at=max(rebuilds, default=None))
+
+
+def _decline_until(choices: Choices, time: float, *kinds: CopyKind) -> Choices:
+    """Also give up the copies of these kinds that were written up to a time."""
+    until = dict(choices.until)
+    for kind in kinds:
+        until[kind] = max(time, until.get(kind, time))
+    return replace(choices, until=until)
+
 
 def cluster_of(search: CopySearch) -> ClusterClient:
     return ClusterClient(search.session.client, search.session.loop, search.session)
 
 
 def read_server_keys(search: CopySearch, endpoint: str, host: MemberHost | None, *, has_quorum: bool) -> KeySet:
-    """Through its API or, without the permission for that, from its files. Raises Problem, OSError, RequestError."""
+    """Read all keys of a running server. Raises Problem, OSError, RequestError.
+
+    Without the permission to use its API, they are read from its files.
+    """
     try:
         return cluster_of(search).at(endpoint, lambda client: read_live_keys(client, has_quorum=has_quorum))
     except (PermissionDeniedError, UserEmptyError):
@@ -167,16 +222,29 @@ def read_server_keys(search: CopySearch, endpoint: str, host: MemberHost | None,
 
 
 def _choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:
+    """Choose a serving member that agrees with the others, if possible one whose host can be read; or else files."""
     facts = search.facts
-    others = {*(rival.name for rival in facts.rivals), *facts.divergent}
+    others = {rival.name for rival in facts.rivals}.union(facts.divergent)
     serving = [member for member in facts.voters if member.health is Health.HEALTHY and member.name not in others]
     if serving or facts.has_quorum:
         return max(serving, key=lambda member: member.name in search.hosts, default=None)
-    found = sorted(search.found, key=lambda read: read.copy.name)
-    intact = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
-    if logs := [read for read in found if read.copy.name in intact and not read.copy.is_damaged]:
+    return _choose_files(search)
+
+
+def _choose_files(search: CopySearch) -> ReadCopy | None:
+    """Choose the newest intact log of a member or, if all have lost their data, the last written file."""
+    undamaged = [read for read in search.found if not read.copy.is_damaged]
+    undamaged.sort(key=lambda read: read.copy.name)  # so that a tie always has the same winner
+    with_data = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
+    logs = [read for read in undamaged if read.copy.name in with_data]
+    if logs:
         return max(logs, key=lambda read: read.position.end)
-    if intact or not needs_new_cluster(search.case):  # the members' data exists, but was not read
+    if with_data or not needs_new_cluster(search.case):  # the members' data exists, but was not read
         return None
-    files = [read for read in found if read.copy.kind is not CopyKind.MEMBER and not read.copy.is_damaged]
-    return max(files, key=lambda read: (read.copy.is_trusted, read.copy.written_at, read.copy.revision), default=None)
+
+    def rank(read: ReadCopy) -> tuple[bool, float, int]:
+        copy = read.copy
+        return copy.is_trusted, -math.inf if copy.written_at is None else copy.written_at, copy.revision
+
+    files = [read for read in undamaged if read.copy.kind is not CopyKind.MEMBER]
+    return max(files, key=rank, default=None)

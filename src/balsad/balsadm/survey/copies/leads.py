@@ -21,11 +21,16 @@ _LEADS_MAX: Final = 12
 
 
 def initial_members(installation: Installation) -> list[KnownMember]:
-    servers = filter(None, (installation.running, installation.next_start))
-    pairs = (pair for server in servers for pair in InstalledMember(server, is_running=False).initial_peers)
-    return [
-        KnownMember(name=name, peer_urls=(url,)) for name, url in pairs if url.startswith("http") and "$" not in url
-    ]
+    """List the members in `initial-cluster`, both of the running server and of its next start."""
+    members = []
+    for server in (installation.running, installation.next_start):
+        if server is None:
+            continue
+        for name, url in InstalledMember(server, is_running=False).initial_peers:
+            has_unexpanded_variable = "$" in url
+            if url.startswith("http") and not has_unexpanded_variable:
+                members.append(KnownMember(name=name, peer_urls=(url,)))
+    return members
 
 
 def former_members(listing: HostListing) -> list[KnownMember]:
@@ -34,7 +39,7 @@ def former_members(listing: HostListing) -> list[KnownMember]:
 
 
 def follow_leads(session: ClusterSession, facts: Facts, leads: Iterable[KnownMember]) -> list[Installation]:
-    """The host of each lead at whose address no member is listed."""
+    """Inspect the host of each lead at whose address no member is listed."""
     listed = {address(url) for member in facts.members for url in member.peer_urls}
     unlisted: dict[str, KnownMember] = {}
     for lead in leads:
@@ -42,7 +47,7 @@ def follow_leads(session: ClusterSession, facts: Facts, leads: Iterable[KnownMem
             unlisted.setdefault(address(lead.peer_urls[0]), lead)
 
     def inspect(lead: KnownMember) -> Installation:
-        # The cluster file describes the host of the member that has this name now.
+        # If a listed member has taken over the name, the cluster file describes its host, and not the lead's.
         is_reused = any(member.name == lead.name for member in facts.members)
         return inspect_installation(lead, session.connection.host_settings("" if is_reused else lead.name))
 

@@ -18,7 +18,7 @@ REVISIONS_AHEAD: Final = 1_000_000_000
 
 
 class CopyKind(StrEnum):
-    """In the order of preference among equal copies. The values are JSON output, and part of the text `copy.VALUE`."""
+    """Where a copy is stored; of equal copies, the first kind is preferred. The values are JSON output and text IDs."""
 
     MEMBER = "member"
     BACKUP = "backup"
@@ -29,7 +29,7 @@ class CopyKind(StrEnum):
 
 
 class Relation(Enum):
-    """Of a copy to the current data: that of the serving members, or else the newest intact log."""
+    """How a copy relates to the current data: that of the serving members, or else the newest intact log."""
 
     CURRENT = auto()
     CONTAINED = auto()
@@ -50,17 +50,21 @@ class Relation(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataCopy:
+    """A member, a former member, an old directory, a snapshot or a backup that holds the cluster's data."""
+
     kind: CopyKind
     name: str
     """What selects it in `recover --from`."""
     revision: int = 0
     """0 if it is unknown. For files with a log, an upper bound."""
     missing_revisions: int = 0
-    """How many earlier ones a salvage would lose."""
+    """How many earlier revisions a salvage would lose."""
     written_at: float = 0.0
+
+    # ---- the result of the comparison
     relation: Relation = Relation.CONTAINED
     comparison: Comparison | None = None
-    """With the current data as `ours`. None without a sign of a break, or if `unknown` says why."""
+    """The current data is `ours` in it. None without a sign of a break, or if `unknown` says why."""
     unknown: Unknown | None = None
     continued_by: str = ""
     """The later copy of its history, whose relation and comparison these are."""
@@ -70,6 +74,8 @@ class DataCopy:
     """Whether it is a file whose last write is over a week old."""
     mark: str = ""
     """What identifies it in the record of a choice."""
+
+    # ---- its condition
     is_trusted: bool = True
     owner: str = ""
     """Who else could have written a file that is not trusted."""
@@ -77,14 +83,17 @@ class DataCopy:
     is_damaged: bool = False
     is_unusable: bool = False
     """Whether a salvage has saved nothing."""
+
+    # ---- where it is
     ssh: str = ""
+    """Empty for this machine."""
     path: str = ""
     """A snapshot, the directory that contains `snap` and `wal`, or a backup target."""
     has_db_only: bool = False
     """Whether a directory has no usable log."""
     timeline: str = ""
     peer_url: str = ""
-    """Of a server that the member list does not have by this name."""
+    """Set for a server that the member list does not have by this name."""
     peers: frozenset[str] = frozenset()
     """The peer URLs in its own member list."""
     cluster_id: str = ""
@@ -100,6 +109,7 @@ class DataCopy:
 
     @property
     def usable_path(self) -> str:
+        """The path to restore from."""
         return f"{self.path}/snap/db" if self.has_db_only else self.path
 
     @property
@@ -114,9 +124,9 @@ class Choices:
 
     marks: frozenset[str] = frozenset()
     rebuilt_at: int | None = None
-    """All below this revision."""
+    """The revision at which balsadm has rebuilt the cluster. That gave up all copies below it."""
     until: Mapping[CopyKind, float] = field(default_factory=dict)
-    """All of a kind that were written up to a time."""
+    """For a kind of copy: all that were written up to this time are given up."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -127,7 +137,7 @@ class CurrentData:
     """It was read after the copies, so no copy of its history is ahead of it."""
     now: float
     origin: DataOrigin | None = None
-    """Of the member that has had its data longest. None if no host was read."""
+    """The origin of the member that has had its data longest. None if no host was read."""
     choices: Choices = field(default_factory=Choices)
     needs_new_cluster: bool = False
     is_member: bool = True
@@ -135,5 +145,6 @@ class CurrentData:
 
     @property
     def is_restored_by_hand(self) -> bool:
+        """Whether the data was made from a snapshot, and no record says that balsadm did that."""
         is_explained = self.choices.rebuilt_at is not None or bool(self.choices.until)
         return self.origin is not None and self.origin.is_restored and not is_explained

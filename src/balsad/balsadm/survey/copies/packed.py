@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from typing import Final
+from typing import Final, NamedTuple
 
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import StoredFile
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
@@ -17,41 +18,62 @@ _SCREEN_BYTES: Final = 256 << 10
 """About as much as the screen of a plain file transfers."""
 
 
+class _Archive(NamedTuple):
+    host: MemberHost
+    file: StoredFile
+    is_settled: bool
+
+
 def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitStack) -> None:
-    """Add those that are worth it to the search's copies. They stay unpacked until `scratch` is closed."""
+    """Unpack the most promising archives, and add them to the search's copies until `scratch` is closed."""
     db_bytes = max((member.size for member in search.facts.responding), default=None)
-    wanted = [(host, file) for host, file in search.packed if is_worth_opening(file, current, db_bytes)]
-    wanted.sort(key=lambda pair: _priority(pair[1], current), reverse=True)
-    for number, (host, file) in enumerate(wanted):
+    wanted = []
+    for host, file in search.packed:
+        is_settled = current is not None and is_declined(_unopened(file), current)
+        if is_worth_opening(file, current, db_bytes):
+            wanted.append(_Archive(host, file, is_settled))
+    wanted.sort(key=lambda archive: _priority(archive.file, current), reverse=True)
+
+    # A settled archive keeps its place. Otherwise, each choice would bring up the next older ones.
+    for place, (host, file, is_settled) in enumerate(wanted):
         name = reading.name_of_path(host, file.path)
-        if current is not None and is_declined(_unopened(file), current):
+        if is_settled:
             continue
-        if number < _OPENED_MAX:
+        if place < _OPENED_MAX:
             with search.skipping(name):
                 search.add(CopyKind.SNAPSHOT, name, reading.of_packed(host, file, search.peers, scratch))
         elif current is None or current.needs_new_cluster or predates(_unopened(file), current):
+            # It may have lost keys, so the operator must know that it was left out.
             search.skip(name, search.sources.output.text("copy.packed"))
 
 
 def is_worth_opening(file: StoredFile, current: CurrentData | None, db_bytes: int | None) -> bool:
-    """`db_bytes` is the size of the cluster's database, if a member has reported it."""
+    """Whether an archive may have keys that the cluster lacks, as far as its time and size show.
+
+    `db_bytes` is the size of the cluster's database, if a member has reported it.
+    """
     if current is None or current.needs_new_cluster:
-        return True
+        return True  # it may become the source of a new cluster
     copy = _unopened(file)
     if predates(copy, current):
-        return current.choices.rebuilt_at is None and not is_outdated(copy, current)
+        is_rebuilt_by_balsadm = current.choices.rebuilt_at is not None
+        return not is_rebuilt_by_balsadm and not is_outdated(copy, current)
     if has_old_data(current):
-        return False
+        return False  # a routine snapshot of an established cluster
     # It may be of earlier data, and have been copied here since. A cluster's own is smaller than its database.
     is_too_large = db_bytes is not None and file.size_bytes > db_bytes
     return current.is_restored_by_hand or is_too_large or file.size_bytes <= _SCREEN_BYTES
 
 
 def _priority(file: StoredFile, current: CurrentData | None) -> tuple[bool, bool, float]:
-    """A job goes on saving an emptied cluster, so the last files before its data come first."""
+    """Rank an archive; the highest is opened first.
+
+    A cron job also saves an emptied cluster, so the last files from before the present data precede newer ones.
+    """
     is_earlier = current is not None and not current.needs_new_cluster and predates(_unopened(file), current)
     return file.is_trusted, is_earlier, file.written_at
 
 
 def _unopened(file: StoredFile) -> DataCopy:
+    """Describe an archive by what is known without its content."""
     return DataCopy(kind=CopyKind.SNAPSHOT, name=file.path, written_at=file.written_at, mark=reading.packed_mark(file))

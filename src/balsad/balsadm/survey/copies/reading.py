@@ -15,9 +15,11 @@ from balsad.balsadm.base.journal import STAMP
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.snapshot_file import opened_snapshot
+from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, fetched
+from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_stored
@@ -28,8 +30,8 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_member_keys,
 )
 
-_PER_DIRECTORY: Final = 2
-_PER_GROUP: Final = 4
+_SNAPSHOTS_PER_DIRECTORY: Final = 2
+_NEWEST_MAX: Final = 4
 _MOVED_BY_REPAIR: Final = re.compile(rf"/(member|repair)\.(?=[\d-]+_){STAMP}(/|$)")
 
 
@@ -42,8 +44,14 @@ class ReadCopy:
     position: DataPosition
     sample: Sample = field(default_factory=Sample)
     db_path: str = ""
-    """Of a file that was found, on `host`. Empty for the server's own."""
+    """The db file on `host`, if a search has found it. Empty for the server's own."""
     has_unread_log: bool = False
+    may_have_v2_keys: bool = False
+    """Whether its log or raft snapshot mentions one. Not set while its log is unread."""
+
+    @property
+    def has_writes(self) -> bool:
+        return self.position.has_writes or self.may_have_v2_keys
 
 
 def name_of_path(host: MemberHost, path: str) -> str:
@@ -51,14 +59,18 @@ def name_of_path(host: MemberHost, path: str) -> str:
 
 
 def of_server(kind: CopyKind, host: MemberHost, position: DataPosition) -> ReadCopy:
-    """Raises Problem."""
+    """Sample the data of a member or a former member, whose log has been read. Raises Problem."""
+    sample = read_sample(host) if position.has_db else Sample()
     copy = _describe(kind, host, f"{host.data_dir}/member", position)
-    sample = read_sample(host) if position.db_revision else Sample()
-    return ReadCopy(replace(copy, name=host.name, mark=_mark(position, sample)), host, position, sample)
+    copy = replace(copy, name=host.name, mark=_mark(position, sample))
+    return ReadCopy(copy, host, position, sample, may_have_v2_keys=_mentions_v2_keys(host, copy.path, position))
 
 
 def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str]) -> ReadCopy | None:
-    """None unless it has a member at one of the addresses `peers`. Raises Problem, OSError."""
+    """Sample a snapshot, or the db file of an old directory. Raises Problem, OSError.
+
+    Returns None for the file of another cluster, which lists no member at one of the addresses `peers`.
+    """
     db_path = file.path if kind is CopyKind.SNAPSHOT else f"{file.path}/snap/db"
     position = read_stored(host, db_path)
     if peers.isdisjoint(peer_addresses(position.members)):
@@ -66,10 +78,10 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
     if kind is CopyKind.SNAPSHOT and position.db_reason:
         raise Problem("system", path=db_path, reason=position.db_reason)
     sample = read_sample(host, db_path)
-    if 0 < sample.revision < position.db_revision:  # a raised revision stands for no write
+    if sample.revision is not None and sample.revision < position.db_revision:  # the bump of a restore is no write
         position = replace(position, db_revision=sample.revision, revision=sample.revision)
     copy = replace(
-        _describe(CopyKind.SNAPSHOT, host, file.path, position),
+        _describe(CopyKind.SNAPSHOT, host, file.path, position),  # an unread log is not a damaged one
         kind=kind,
         written_at=file.written_at,
         mark=_mark(position, sample),
@@ -83,11 +95,20 @@ def with_log(directory: ReadCopy) -> ReadCopy:
     """Transfer the log of a directory, of which only the db file was read. Raises Problem, OSError."""
     copy = directory.copy
     position = read_stored(directory.host, directory.db_path, f"{copy.path}/wal")
-    if not position.writes:
+    if not position.writes:  # keep the revision from which `of_file` has removed a bump
         position = replace(position, db_revision=directory.position.db_revision, revision=copy.revision)
     whole = _describe(copy.kind, directory.host, copy.path, position)
     whole = replace(whole, written_at=copy.written_at, mark=copy.mark, is_trusted=copy.is_trusted, owner=copy.owner)
-    return replace(directory, copy=whole, position=position, has_unread_log=False)
+    has_v2 = _mentions_v2_keys(directory.host, copy.path, position)
+    return replace(directory, copy=whole, position=position, has_unread_log=False, may_have_v2_keys=has_v2)
+
+
+def _mentions_v2_keys(host: MemberHost, member_dir: str, position: DataPosition) -> bool:
+    """Whether the log, or the raft snapshot before it, has a v2 key. Raises Problem."""
+    if host.pod:  # they could not be compared, because the files of a serving pod are not read
+        return False
+    begins_with_snapshot = position.begins > 0
+    return position.has_v2_writes or (begins_with_snapshot and snapshot_has_v2_keys(host, member_dir))
 
 
 def _mark(position: DataPosition, sample: Sample) -> str:
@@ -117,8 +138,8 @@ def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPositio
         kind=kind,
         name=name_of_path(host, path),
         revision=position.revision,
-        written_at=float(position.written),
-        is_damaged=lacks_log or not position.db_revision,
+        written_at=position.written or 0.0,
+        is_damaged=lacks_log or not position.has_db,
         has_db_only=lacks_log,
         ssh=host.ssh,
         path=path,
@@ -138,40 +159,68 @@ def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
 
 
 def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
-    """The newest snapshots, and the last before the member began: a job goes on saving an emptied cluster."""
+    """Select the snapshots to screen: the newest, the last ones before the member's data, and the largest.
+
+    The newest are not enough, because a cron job also saves an emptied cluster.
+    """
     earlier = [file for file in listing.snapshots if origin is not None and file.written_at <= origin.placed_at]
     largest = sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
     return list(dict.fromkeys([*_newest(listing.snapshots), *_newest(earlier), *largest]))
 
 
 def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:
+    """Take the first few files, from several directories. `files` begins with the newest."""
     counts: Counter[str] = Counter()
     selected = []
     for file in files:
-        counts[directory := posixpath.dirname(file.path)] += 1
-        if counts[directory] <= _PER_DIRECTORY:
+        directory = posixpath.dirname(file.path)
+        counts[directory] += 1
+        if counts[directory] <= _SNAPSHOTS_PER_DIRECTORY:
             selected.append(file)
-    return selected[:_PER_GROUP]
+    return selected[:_NEWEST_MAX]
 
 
 def read_keys(read: ReadCopy) -> KeySet:
-    """All keys of a copy, with its log applied. Of damaged files, what a salvage saves. Raises Problem, OSError."""
+    """Read all keys of a copy, with its log applied; of damaged files, what is intact. Raises Problem, OSError."""
     if not read.db_path:
         return salvage_member_keys(read.host).keys
-    position = read.position
-    is_applied = position.has_log and all(index <= position.db_index for index in position.writes)
-    if read.copy.kind is CopyKind.SNAPSHOT or read.copy.has_db_only or (is_applied and not position.db_reason):
+    if _is_db_file_enough(read):
         return read_snapshot_keys(read.host.ssh, read.db_path)
     return salvage_directory_keys(read.host.ssh, read.copy.path).keys
 
 
+def _is_db_file_enough(read: ReadCopy) -> bool:
+    """Whether the copy has no log, or one that adds nothing to its intact db file."""
+    if read.copy.kind is CopyKind.SNAPSHOT or read.copy.has_db_only:
+        return True
+    position = read.position
+    return position.has_log and not position.unapplied_indexes and not position.db_reason
+
+
+def read_v2_keys(read: ReadCopy) -> V2State:
+    """Read the v2 keys of a copy, which is transferred only if it may have any. Raises Problem, OSError."""
+    if not read.may_have_v2_keys:
+        return V2State()
+    if not read.db_path:
+        return read_v2_on_host(read.host)
+    with fetched(read.host.ssh, read.copy.path) as member:
+        return read_v2(posixpath.dirname(member))
+
+
 def salvaged(damaged: ReadCopy) -> tuple[DataCopy, KeySet | None]:
-    """A member with what a salvage on this machine saves of its files, if anything. Raises Problem, OSError."""
+    """Salvage a copy of a damaged member's files. Raises Problem, OSError.
+
+    Returns the member with the revisions that were saved, and its keys; None in their place if nothing was saved.
+    """
     try:
         keys, result = salvage_member_keys(damaged.host)
     except Problem as problem:
         if problem.id != "does-not-restore":
             raise
         return replace(damaged.copy, is_unusable=True), None
-    holes = (range(first, min(last or result.revision, result.revision) + 1) for first, last in result.loss.revisions)
-    return replace(damaged.copy, revision=result.revision, missing_revisions=sum(map(len, holes))), keys
+    missing_count = 0
+    for first, last in result.loss.revisions:
+        is_open_ended = last == 0
+        end = result.revision if is_open_ended else min(last, result.revision)
+        missing_count += max(0, end - first + 1)
+    return replace(damaged.copy, revision=result.revision, missing_revisions=missing_count), keys

@@ -23,7 +23,7 @@ from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
 
 
 def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: DataOrigin | None = None) -> Relation:
-    """`origin` is that of the copy's own server, if it has one."""
+    """Classify a compared copy by the table above. `origin` is that of the copy's own server, if it has one."""
     comparison = copy.comparison
     if comparison is None:
         return Relation.UNKNOWN
@@ -35,7 +35,7 @@ def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: D
         return Relation.CONTAINED
     if _has_everything(copy, comparison, current):
         return Relation.AHEAD
-    if comparison.common is not None:
+    if comparison.is_related:
         return Relation.DIVERGED
     if copy.is_server:
         return _order_servers(origin, screening.position, current)
@@ -49,29 +49,39 @@ def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: D
 
 def is_covered(side: Side) -> bool:
     """Whether the other side may have continued this one, and lacks only keys that end with their leases."""
-    return side.is_continued and len(side.own) == len(side.leased)
+    return side.is_continued and side.own_count == len(side.leased)
 
 
 def _has_missed_writes(copy: DataCopy, comparison: Comparison, screening: Screening) -> bool:
+    """Whether the copy has changes that the operator would miss in the current data."""
     theirs = comparison.theirs
+    if theirs.own_v2 and (screening.has_unconfirmed_v2 or not theirs.is_continued):
+        return True
     has_own_users = bool(theirs.users or theirs.roles)
-    if theirs.is_continued:
-        if screening.has_other_entries:
-            return bool(theirs.own) or has_own_users
-        # Without a witness, its own keys may have been deleted later. That is the usual end of a leased key.
-        return not screening.is_confirmed and not is_covered(theirs)
-    # Undoing a deletion is why people restore, so the deletions in a file are not missed.
-    return bool(theirs.own or theirs.further or has_own_users or (copy.is_server and theirs.deleted))
+    if not theirs.is_continued:
+        # Undoing a deletion is why people restore, so the deletions in a file are not missed.
+        has_missed_deletions = copy.is_server and bool(theirs.deleted)
+        return bool(theirs.own or theirs.further) or has_own_users or has_missed_deletions
+    if screening.has_other_entries:  # the logs prove what no key does
+        return bool(theirs.own) or has_own_users
+    # Its own keys may have been deleted later. That is certain if the current data has its last write.
+    return not screening.is_confirmed and not is_covered(theirs)
 
 
 def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData) -> bool:
-    ours = comparison.ours
+    """Whether going back to the copy would lose nothing of the current data."""
+    ours, theirs = comparison.ours, comparison.theirs
     are_two_servers = current.is_member and copy.is_server and not copy.is_damaged
-    if current.needs_new_cluster and not are_two_servers and ours.is_continued and comparison.common is not None:
-        return True  # what is left was not restored on purpose, but has fallen behind: later deletions count too
-    if ours.own or ours.deleted or (comparison.theirs.deleted and not copy.is_server):
+    has_fallen_behind = ours.is_continued and comparison.is_related
+    if current.needs_new_cluster and has_fallen_behind and not are_two_servers:
+        return True  # what is left was not restored on purpose, so the copy's later deletions count too
+    if ours.own_count or ours.deleted:
         return False
-    return ours.is_continued or (bool(comparison.theirs.own) and not comparison.conflicts)
+    if theirs.deleted and not copy.is_server:
+        return False  # the cluster may have been restored to get these keys back
+    if ours.is_continued:
+        return True
+    return theirs.own_count > 0 and not comparison.conflicts
 
 
 def _order_servers(origin: DataOrigin | None, position: DataPosition, current: CurrentData) -> Relation:

@@ -13,12 +13,12 @@ from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, have_one_revision_count
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.table.copy_order import has_old_data, is_old
+from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
 
 
 class Sign(Enum):
     AHEAD = auto()
-    """The copy has a revision or a committed entry that the current data has not reached."""
+    """The copy has a revision, a committed entry or a term that the current data has not reached."""
     OTHER_WRITE = auto()
     """A write that both still have differs, or the current log lacks an acknowledged one."""
     REVISION_JUMP = auto()
@@ -41,12 +41,15 @@ class Screening:
     """Whether its log has an acknowledged write that the current log lacks."""
     is_confirmed: bool = False
     """Whether the current data or its log has the copy's last acknowledged write."""
+    has_unconfirmed_v2: bool = False
+    """Whether it may have v2 keys, and the current log does not show its last request. No sample covers them."""
 
 
 def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
+    """Return the strongest reason to compare a copy; None if there is none."""
     if sign := find_contradiction(screening, current.position):
         return sign
-    if screening.is_confirmed:  # the other signs are circumstantial
+    if screening.is_confirmed and not screening.has_unconfirmed_v2:  # the other signs are circumstantial
         return None
     if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
         return Sign.LEFT
@@ -54,16 +57,18 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
     is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
     if predates(copy, current) or is_unrecognized:
         return Sign.REPLACED
-    if copy.kind is not CopyKind.DIRECTORY or copy.is_damaged or is_old(copy.written_at, current.now):
+    if copy.kind is not CopyKind.DIRECTORY or copy.is_damaged or is_leftover(copy, current.now):
         return None
     return Sign.SET_ASIDE
 
 
 def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
-    """A sign that cannot occur if `later` has continued the copy."""
+    """Return a sign that cannot occur if `later` has continued the copy."""
     position = screening.position
     if position.db_revision > later.revision or position.db_index > max(later.index, later.db_index):
         return Sign.AHEAD
+    if later.has_log and position.commit <= later.index and position.term_at(position.commit) > later.term:
+        return Sign.AHEAD  # terms never decrease along a log
     if screening.sampled.match is Match.DIFFERENT or screening.has_other_entries:
         return Sign.OTHER_WRITE
     return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
@@ -79,8 +84,7 @@ def may_be_earlier_state(screening: Screening, later: DataPosition) -> bool:
 
 def has_last_write(screening: Screening) -> bool:
     """Whether the other data has the last write of the copy's db file, and the copy's log has no later one."""
-    position = screening.position
-    return screening.sampled.has_last_write and all(index <= position.db_index for index in position.writes)
+    return screening.sampled.has_last_write and not screening.position.unapplied_indexes
 
 
 def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
@@ -92,10 +96,13 @@ def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
 
 def predates(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
-    return current.origin is not None and int(copy.written_at) <= current.origin.placed_at
+    if current.origin is None:
+        return False
+    return copy.written_at is None or int(copy.written_at) <= current.origin.placed_at
 
 
 def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:
+    """Whether voters of the copy have left, and at most one remains."""
     remaining = position.voters & later.voters
     return remaining != position.voters and len(remaining) <= 1
 
@@ -104,21 +111,27 @@ def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:
 
 
 def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:
-    """The indexes of the acknowledged writes that only its log has. The commit index on a disk lags behind."""
+    """List the indexes of the acknowledged writes that a log has, and its db file lacks.
+
+    The commit index on a disk lags behind, so a later write counts if a quorum of `logs` has it.
+    """
 
     def is_on_quorum(index: int) -> bool:
         if any(log.discarded.get(index) == position.checksums[index] for log in logs):
-            return True  # no election has shown that it was not
+            return True  # --force-new-cluster has cut it from another log, so it may have been acknowledged
         holders = {log.member_id for log in logs if log.checksums.get(index) == position.checksums[index]}
         return bool(position.voters) and len(holders) >= quorum_of(len(position.voters))
 
-    unapplied = (index for index in position.writes if index > position.db_index)
-    return [index for index in unapplied if index <= position.commit or is_on_quorum(index)]
+    return [index for index in position.unapplied_indexes if index <= position.commit or is_on_quorum(index)]
 
 
 def count_discarded(position: DataPosition, logs: Sequence[DataPosition]) -> int:
-    """The writes that --force-new-cluster has cut from a log, and that no other log has."""
-    return sum(all(log.checksums.get(index) != crc for log in logs) for index, crc in position.discarded.items())
+    """Count the writes that --force-new-cluster has cut from a log, and that no other log has."""
+    count = 0
+    for index, checksum in position.discarded.items():
+        if not any(log.checksums.get(index) == checksum for log in logs):
+            count += 1
+    return count
 
 
 def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:
@@ -129,10 +142,17 @@ def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int
 
 
 def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
-    """Entries that the current log has already dropped cannot be compared."""
+    """Whether the current log has other requests, or none, at these indexes. Those it has dropped do not count."""
     comparable = [index for index in indexes if current.has_log and index > current.begins]
     return any(current.checksums.get(index) != position.checksums[index] for index in comparable)
 
 
 def has_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
+    """Whether both logs have the same requests at all these indexes."""
     return all(current.checksums.get(index) == position.checksums[index] for index in indexes)
+
+
+def has_last_request(current: DataPosition, position: DataPosition) -> bool:
+    """Whether the current log has the last committed request of another log, which may be one of the v2 API."""
+    committed = [index for index in position.checksums if index <= position.commit]
+    return bool(committed) and has_entries(current, position, [max(committed)])

@@ -17,7 +17,8 @@ and so has a member that was started with --force-new-cluster. The first row tha
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -45,29 +46,44 @@ class Sampled:
 
 
 def combine(verdicts: Iterable[Match]) -> Match:
-    """Of several samples of one history: one difference decides, and otherwise one match."""
+    """Combine the verdicts on several samples of one history: one difference decides, and otherwise one match."""
     found = set(verdicts)
-    return next((verdict for verdict in (Match.DIFFERENT, Match.SAME) if verdict in found), Match.UNKNOWN)
+    if Match.DIFFERENT in found:
+        return Match.DIFFERENT
+    return Match.SAME if Match.SAME in found else Match.UNKNOWN
 
 
 def compare_logs(first: DataPosition, second: DataPosition) -> Match:
+    """Decide whether two logs belong to one history, by the table above."""
     if first.cluster_id != second.cluster_id:
         return Match.DIFFERENT
     if first.is_reported or second.is_reported:
         return Match.UNKNOWN
     older, newer = sorted((first, second), key=lambda log: log.end)
-    if older.commit > newer.index or not older.removed.isdisjoint(newer.voters):
+    if _contradicts_committed_entries(older, newer):
         return Match.DIFFERENT
-    shared = older.checksums.keys() & newer.checksums.keys()
-    differing = [index for index in shared if older.checksums[index] != newer.checksums[index]]
-    if any(older.term_at(index) == newer.term_at(index) for index in differing):
-        return Match.DIFFERENT
+
+    verdict = Match.UNKNOWN
+    for index in older.checksums.keys() & newer.checksums.keys():
+        if older.checksums[index] == newer.checksums[index]:
+            verdict = Match.SAME
+        elif older.term_at(index) == newer.term_at(index):  # otherwise, a later leader may have replaced the entry
+            return Match.DIFFERENT
+    return verdict
+
+
+def _contradicts_committed_entries(older: DataPosition, newer: DataPosition) -> bool:
+    """Whether the newer log lacks or changes something that the older one has committed."""
+    if older.commit > newer.index:
+        return True
+    if older.removed & newer.voters:
+        return True
     committed = min(newer.commit, older.commit)
-    if max(older.begins, older.changed) < newer.changed <= committed:
-        return Match.DIFFERENT
-    if committed > max(newer.begins, older.begins) and newer.term_at(committed) != older.term_at(committed):
-        return Match.DIFFERENT
-    return Match.SAME if len(differing) < len(shared) else Match.UNKNOWN
+    is_change_only_in_newer = newer.changed > max(older.begins, older.changed)
+    if is_change_only_in_newer and newer.changed <= committed:
+        return True
+    is_in_both_logs = committed > max(newer.begins, older.begins)
+    return is_in_both_logs and newer.term_at(committed) != older.term_at(committed)
 
 
 def has_same_history(first: DataPosition, second: DataPosition) -> bool:
@@ -77,7 +93,7 @@ def has_same_history(first: DataPosition, second: DataPosition) -> bool:
 
 def have_one_revision_count(first: DataPosition, second: DataPosition) -> bool:
     """Whether the revisions of two db files fit their indexes. In one history, each revision needs an entry."""
-    if not (first.db_revision and second.db_revision):
+    if not (first.has_db and second.has_db):
         return True
     older, newer = sorted((first, second), key=lambda position: position.db_index)
     revisions = newer.db_revision - older.db_revision
@@ -87,7 +103,21 @@ def have_one_revision_count(first: DataPosition, second: DataPosition) -> bool:
 
 def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition]) -> bool:
     """Whether each acknowledged write has reached one of these logs. Otherwise, a quorum of others may have more."""
-    # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
-    intact = (log for log in positions if log.has_log and (log.term > 1 or log.term == newest.term))
-    examined = {f"{log.member_id:x}" for log in intact if has_same_history(newest, log)}
-    return bool(newest.voters) and len(newest.voters - examined) < quorum_of(len(newest.voters))
+    if not newest.voters:  # the member list is unreadable
+        return False
+    unexamined = set(newest.voters)
+    for log in positions:
+        # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
+        has_restarted_empty = log.term <= 1 and log.term != newest.term
+        if log.has_log and not has_restarted_empty and has_same_history(newest, log):
+            unexamined.discard(f"{log.member_id:x}")
+    return len(unexamined) < quorum_of(len(newest.voters))
+
+
+def newest_log(logs: Sequence[DataPosition], cluster_id: str = "") -> DataPosition:
+    """Return the log that Raft would elect: by the term of its last entry, then by its index. The first wins a tie.
+
+    Only logs of one cluster can be compared: that with this ID, or else the one to which most of them belong.
+    """
+    counts = Counter(log.cluster_id for log in logs)
+    return max(logs, key=lambda log: (f"{log.cluster_id:x}" == cluster_id, counts[log.cluster_id], log.end))

@@ -10,23 +10,22 @@ import json
 import os
 import struct
 import tempfile
-import zlib
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
-from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
-from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS, StateMark, StoredState, read_state
+from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, StoredState, read_state
+from balsad.balsadm.survey.member_files.log_summary import LogSummary
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.errors import RequestError
 from balsad.server.env import Disk
@@ -34,14 +33,10 @@ from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
-from balsad.server.raft.codec import decode_conf_change
-from balsad.server.raft.messages import ConfChangeType, ConfState, Entry, EntryType
-from balsad.server.storage import DataDir, StorageError, WalSnapshot, schema
+from balsad.server.raft.messages import ConfState, EntryType
+from balsad.server.storage import DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
-from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
 
-_KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
-_AUTH_READS: Final = ("_get", "_list", "_status")
 UNKNOWN_WRITE: Final = (0, 0)
 _read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
 """By host, data dir and fingerprint: a log is transferred again only if its files have changed."""
@@ -49,9 +44,11 @@ _read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataPosition:
-    """What a member's files show."""
+    """What a member's files show. `has_log` and `has_db` say which of the fields are known."""
 
     name: str
+
+    # ---- from the log
     cluster_id: int = 0
     member_id: int = 0
     term: int = 0
@@ -66,28 +63,34 @@ class DataPosition:
     """The index of the last change of members in it."""
     writes: tuple[int, ...] = ()
     """The indexes of the entries that may change keys, leases, users or roles."""
+    has_v2_writes: bool = False
     checksums: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
-    """Of each request, by index. Requests have unique IDs, so another installation does not repeat them."""
+    """The checksum of each request, by index. Requests have unique IDs, so no other installation repeats one."""
     discarded: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
-    """The same of the writes that --force-new-cluster has cut from the log, which a quorum may have acknowledged."""
-    written: float = 0.0
+    """The checksums of the writes that --force-new-cluster has cut from the log. They may have been acknowledged."""
+    written: float | None = None
+    """When its log was last modified."""
     reason: str = ""
     """Why its log cannot be read; empty if it can. See `has_log`."""
+
+    # ---- from the db file, and the log entries after it
     db_revision: int = 0
-    """0 if the db file is missing or cannot be read."""
+    """The revision of its db file. See `has_db`."""
     db_reason: str = ""
     """Why its db file cannot be read, or only in part."""
     revision: int = 0
     """The highest revision that applying the whole log can reach. Entries between an older db file and the beginning of
     the log count as one revision each."""
     db_index: int = 0
-    """Of the last entry that its db file has applied."""
+    """The index of the last entry that its db file has applied."""
     state: StateMark = field(default_factory=StateMark)
     compacted: int = 0
     members: tuple[KnownMember, ...] = ()
     """A member that had not yet published its name has none."""
     removed: frozenset[str] = frozenset()
     """The IDs of former members."""
+
+    # ---- about the files
     fingerprint: str = ""
     """Changes with every write to the files; empty if there are none."""
     in_use_on: str = ""
@@ -98,6 +101,25 @@ class DataPosition:
     @property
     def has_log(self) -> bool:
         return not self.reason
+
+    @property
+    def has_db(self) -> bool:
+        """Whether its db file could be read. Otherwise, both revisions are unknown."""
+        return self.db_revision > 0
+
+    @property
+    def has_known_revision(self) -> bool:
+        return self.revision > 0
+
+    @property
+    def has_applied_writes(self) -> bool:
+        """Whether its db file is past revision 1, at which every cluster starts."""
+        return self.db_revision > 1
+
+    @property
+    def unapplied_indexes(self) -> list[int]:
+        """The indexes of the writes that only its log has."""
+        return [index for index in self.writes if index > self.db_index]
 
     @property
     def is_log_truncated(self) -> bool:
@@ -129,11 +151,11 @@ class DataPosition:
 
     @property
     def has_writes(self) -> bool:
-        return bool(self.writes) or self.db_revision > 1
+        return bool(self.writes) or self.has_applied_writes
 
     @property
     def last_write(self) -> tuple[int, int]:
-        """Its term and index. A write before the first entry counts as the last entry that the log has dropped."""
+        """The term and index of its last write. If the log has none, those of the last entry that it has dropped."""
         if self.is_reported:
             return UNKNOWN_WRITE
         index = self.writes[-1] if self.writes else self.begins
@@ -144,18 +166,22 @@ class DataPosition:
         return {member.id for member in self.members if not member.is_learner}
 
     def term_at(self, index: int) -> int:
-        """0 if the log does not have this entry."""
+        """Return the term of an entry. As in Raft, that of an entry which the log does not have is 0."""
         if index > self.index:
             return 0
-        return max((begin for begin in self.terms if begin[0] <= index), default=(0, 0))[1]
+        for first_index, term in reversed(self.terms):
+            if first_index <= index:
+                return term
+        return 0
 
 
 def read_positions(
     hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None
 ) -> list[DataPosition]:
-    """`directory` briefly holds a copy of each log. Raises Problem for an unreachable host, and OSError.
+    """Read the files of these members. Raises Problem for an unreachable host, and OSError.
 
-    A member whose files are in use is asked through `or_ask`. Without that, it raises FilesInUse.
+    `directory` briefly holds a copy of each log. A member whose files are in use is asked through `or_ask`. Without
+    that, it raises FilesInUse.
     """
 
     def read(host: MemberHost) -> DataPosition | None:
@@ -173,6 +199,7 @@ def read_positions(
 
 
 def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:
+    """Build a position from the status that a running member reports."""
     assert cluster is not None
     unknown = DataPosition(name=host.name, in_use_on=host.ssh)
     try:
@@ -218,6 +245,7 @@ def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
 
 
 def _read_host(host: MemberHost, directory: str) -> DataPosition:
+    """Read one member's files, unless they are unchanged since the last time. Damage becomes a reason."""
     fingerprint = placement.fingerprint(host)
     key = (host.ssh, host.data_dir, fingerprint)
     if fingerprint and key in _read_positions:
@@ -244,6 +272,7 @@ def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPositi
 
 
 def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_found: bool = False) -> DataPosition:
+    """Transfer the log, and combine it with the db file. `is_found` is for untrusted files that a search has found."""
     with tempfile.TemporaryDirectory(dir=directory) as copy:
         try:
             if is_found:
@@ -252,7 +281,7 @@ def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_found: bool 
                 HostWork(host, "").fetch("wal", copy)
         except HostFailed as problem:
             return replace(db.position(host.name), reason=str(problem.facts["reason"]))
-        written = max((file.stat().st_mtime for file in os.scandir(copy)), default=0.0)
+        written = max((file.stat().st_mtime for file in os.scandir(copy)), default=None)
         position = _position(real_env().disk, host.name, copy, db)
     reason = position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
     return replace(position, written=written, reason=reason)
@@ -270,7 +299,7 @@ class StoredMembers:
 
 
 def stored_members(view: View) -> StoredMembers:
-    """Raises StorageError, ValueError, KeyError, TypeError."""
+    """Read the member list of a db file. Raises StorageError, ValueError, KeyError, TypeError."""
     buckets = FileBuckets("", view)
     rows = (member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None))
     listed = sorted((member for member in rows if member.peer_urls), key=lambda member: member.name)
@@ -278,6 +307,7 @@ def stored_members(view: View) -> StoredMembers:
     stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
     state = ConfState() if stored is None else schema.decode_conf_state(stored)
     in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
+    # Without a stored configuration, or with that of the cluster before a restore, every member would be a zombie.
     is_comparable = any(member.id in in_raft for member in listed)
     zombies = [member for member in listed if member.id in removed or (is_comparable and member.id not in in_raft)]
     return StoredMembers(
@@ -290,6 +320,8 @@ def stored_members(view: View) -> StoredMembers:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _DbState:
+    """What a db file shows without its log. The default is for a missing file."""
+
     revision: int = 0
     compacted: int = 0
     stored: StoredMembers = field(default_factory=StoredMembers)
@@ -297,7 +329,7 @@ class _DbState:
     reason: str = ""
 
     def position(self, name: str) -> DataPosition:
-        """Without the log."""
+        """Return the position that the db file has alone."""
         return DataPosition(
             name=name,
             db_revision=self.revision,
@@ -312,6 +344,7 @@ class _DbState:
 
 
 def _read_db_state(view: View) -> _DbState:
+    """Read a few pages of a db file. A truncated one is read as far as possible, and gets a reason."""
     revision = max(1, plausible_revision(view))
     size, needed = len(view.mapping), view.high_water * view.page_size
     reason = f"{view.path} is truncated: it has {size} of {needed} bytes" if size < needed else ""
@@ -325,112 +358,48 @@ def _read_db_state(view: View) -> _DbState:
 
 
 def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
-    requests: dict[int, tuple[_Write, int]] = {}  # by index, with the checksum
-    discarded: dict[int, int] = {}
-    end = 0
-    was_always_alone = len(db.stored.members) == 1 and not db.stored.removed  # so no other leader has replaced entries
-
-    def abridge(entry: Entry) -> Entry:
-        """A log may have gigabytes of values."""
-        nonlocal end
-        for index in range(entry.index, end + 1):
-            write, checksum = requests.pop(index, (_Write(), 0))
-            # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
-            if write.operation and (entry.type != EntryType.NORMAL or was_always_alone):
-                discarded[index] = checksum
-        end = entry.index
-        if entry.index <= start.index or entry.type != EntryType.NORMAL or not entry.data:
-            return entry
-        requests[entry.index] = (_write_in(entry), zlib.crc32(entry.data))
-        return Entry(entry.type, entry.term, entry.index, b"")
-
+    """Read a log on this machine, and combine it with the state of its db file."""
+    was_always_alone = len(db.stored.members) == 1 and not db.stored.removed
     try:
-        start = (valid_snapshot_entries(disk, wal_dir) or [WalSnapshot()])[-1]
-        replay = read_log(disk, wal_dir, start, abridge)
+        log = LogSummary(disk, wal_dir, was_always_alone=was_always_alone)
     except StorageError as error:
         return replace(db.position(name), reason=str(error))
-    entries, commit = replay.entries, replay.hard_state.commit
-    last = entries[-1] if entries else start
-    kept = {entry.index: requests[entry.index] for entry in entries if entry.index in requests}
-    writes = {index: write for index, (write, _) in kept.items() if write.operation}
-    unapplied = [write for index, write in writes.items() if index > db.stored.index]
-    # An older db file may have been copied here, or the leader's snapshot may not be installed yet.
-    skipped = max(0, start.index - db.stored.index)
-    revision = db.revision + skipped + sum(write.operation in _KEY_WRITES for write in unapplied)
-    state = db.state.mark(
-        [(write.lease_id, write.operation == "lease_grant") for write in unapplied if write.lease_id],
-        has_pending_auth=any(write.operation.startswith("auth_") for write in unapplied),
-    )
-    # Without a db file, only a log that begins with the first entry has all members.
-    members, removed = _members_after(db.stored, entries, commit) if db.revision or not start.index else ((), ())
-    member_id, cluster_id = decode_metadata(replay.metadata)
-    return replace(
+    last = log.entries[-1] if log.entries else log.start
+    position = replace(
         db.position(name),
-        cluster_id=cluster_id,
-        member_id=member_id,
+        cluster_id=log.cluster_id,
+        member_id=log.member_id,
         term=last.term,
         index=last.index,
-        begins=start.index,
-        commit=commit,
-        terms=_terms([(start.index, start.term), *((entry.index, entry.term) for entry in entries)]),
-        changed=max((entry.index for entry in entries if entry.type != EntryType.NORMAL), default=0),
-        writes=tuple(writes),
-        checksums={index: checksum for index, (_, checksum) in kept.items()},
-        discarded=discarded,
-        revision=revision if db.revision else 0,
-        state=StateMark() if skipped else state,
-        members=members,
-        removed=frozenset(removed),
+        begins=log.start.index,
+        commit=log.commit,
+        terms=log.term_starts(),
+        changed=max((entry.index for entry in log.entries if entry.type != EntryType.NORMAL), default=0),
+        writes=tuple(log.writes),
+        has_v2_writes=log.has_v2_writes,
+        checksums=log.checksums,
+        discarded=log.discarded,
     )
+    return _with_unapplied_entries(position, db, log)
 
 
-def _terms(entries: Sequence[tuple[int, int]]) -> tuple[tuple[int, int], ...]:
-    before = (None, *(term for _, term in entries))
-    return tuple(entry for entry, last in zip(entries, before, strict=False) if entry[1] != last)
+def _with_unapplied_entries(position: DataPosition, db: _DbState, log: LogSummary) -> DataPosition:
+    """Advance the revision, the leases and the member list by the entries that the db file lacks."""
+    unapplied = [log.writes[index] for index in position.unapplied_indexes]
+    # An older db file may have been copied here, or the leader's snapshot may not be installed yet.
+    skipped_count = max(0, position.begins - position.db_index)
+    if position.has_db:
+        new_revisions = skipped_count + sum(write.may_change_keys for write in unapplied)
+        position = replace(position, revision=position.db_revision + new_revisions)
 
+    state = StateMark()  # unknown, because the skipped entries may have changed it
+    if not skipped_count:
+        leases = [(write.lease_id, write.is_grant) for write in unapplied if write.lease_id is not None]
+        state = db.state.mark(leases, has_pending_auth=any(write.changes_auth for write in unapplied))
+    position = replace(position, state=state)
 
-class _Write(NamedTuple):
-    operation: str = ""
-    lease_id: int = 0
-    """Of a lease that it grants or revokes."""
-
-
-def _write_in(entry: Entry) -> _Write:
-    """Empty unless the entry may change a client's data, which balsadm's own lock does not."""
-    if (request := store_request(entry)) is None:
-        return _Write()
-    operation, lease_id = operation_of(request), 0
-    if operation in ("lease_grant", "lease_revoke"):
-        lease_id = getattr(request, operation).ID
-        is_write = lease_id not in LOCK_IDS
-    elif operation.startswith("auth_"):
-        is_write = not operation.endswith(_AUTH_READS)
-    else:
-        is_write = operation in _KEY_WRITES and bool(written_keys(request))
-    return _Write(operation, lease_id) if is_write else _Write()
-
-
-def _members_after(
-    stored: StoredMembers, entries: Sequence[Entry], commit: int
-) -> tuple[tuple[KnownMember, ...], Iterable[str]]:
-    """The members and the removed IDs after the changes that the db lacks. An uncommitted removal does not count."""
-    members, removed = {member.id: member for member in stored.members}, set(stored.removed)
-    changes = [entry for entry in entries if entry.type == EntryType.CONF_CHANGE and entry.index > stored.index]
-    for entry in changes:
-        with suppress(ValueError):  # the cluster has rejected it too
-            change = decode_conf_change(entry.data)
-            member_id = f"{change.node_id:x}"
-            if change.type == ConfChangeType.REMOVE_NODE:
-                # A leader proposes a change only when the one before it is committed.
-                if (entry.index <= commit or entry is not changes[-1]) and member_id in members:
-                    del members[member_id]
-                    removed.add(member_id)
-                continue
-            fields = json.loads(change.context or b"{}")
-            new, old = member_of_json({**fields, "id": change.node_id}), members.get(member_id)
-            is_taken = any(set(new.peer_urls) & set(other.peer_urls) for other in members.values() if other is not old)
-            if old is not None and fields.get("isPromote"):
-                members[member_id] = replace(old, is_learner=False)
-            elif new.peer_urls and not is_taken and member_id not in removed:
-                members[member_id] = new if old is None else replace(old, peer_urls=new.peer_urls)
-    return tuple(members.values()), removed
+    # Without a db file, only a log that begins with the first entry has all members.
+    if position.has_db or position.begins == 0:
+        members, removed = log.members_after(position.db_index, position.members, position.removed)
+        position = replace(position, members=members, removed=removed)
+    return position

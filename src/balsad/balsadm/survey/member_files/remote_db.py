@@ -41,22 +41,28 @@ class _RemoteFile:
         return self._size
 
     def __getitem__(self, index: slice, /) -> bytes:
-        first, skipped = divmod(index.start, _BLOCK_BYTES)
-        end = skipped + index.stop - index.start
-        blocks = (first, math.ceil(end / _BLOCK_BYTES))
-        if sum(blocks) <= _HEAD_BLOCKS:
-            blocks, skipped, end = (0, _HEAD_BLOCKS), index.start, index.stop
+        """Return a range of bytes. The host sends whole blocks, and each range of blocks only once."""
+        first_block = index.start // _BLOCK_BYTES
+        end_block = math.ceil(index.stop / _BLOCK_BYTES)
+        if end_block <= _HEAD_BLOCKS:
+            first_block, end_block = 0, _HEAD_BLOCKS
+        blocks = (first_block, end_block)
         if blocks not in self._slices:
-            self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, *blocks)
-        return self._slices[blocks][skipped:end]
+            count = end_block - first_block
+            self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)
+        offset = first_block * _BLOCK_BYTES
+        return self._slices[blocks][index.start - offset : index.stop - offset]
 
     def close(self) -> None:
         self._slices.clear()
 
 
 def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
-    """What `read` finds in the member's db file, or in another on its host; None if there is none. Raises Problem."""
-    path, reason = path or f"{host.data_dir}/member/snap/db", ""
+    """Call `read` with the member's db file, or with the one at `path` on its host.
+
+    Returns None if the file is missing or empty. Raises Problem if it is damaged, or the host cannot be read.
+    """
+    path = path or f"{host.data_dir}/member/snap/db"
     for _ in range(_ATTEMPTS):
         try:
             file = _RemoteFile(machine_of(host), path)
@@ -71,7 +77,7 @@ def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | 
 
 
 def plausible_revision(view: View) -> int:
-    """Raises ValueError."""
+    """Return the revision of a db file. Raises ValueError if only damage can explain it."""
     revision = store_revision(view)
     if revision > _REVISION_MAX:
         raise ValueError(f"invalid revision {revision}")
@@ -83,10 +89,11 @@ def applied_index(view: View) -> int:
 
 
 def _newest_meta(file: _RemoteFile) -> Meta:
-    """Raises ValueError."""
+    """Return the newer of bbolt's two meta pages. Raises ValueError if neither is valid."""
     first = decode_meta(file[0:_BLOCK_BYTES])
     offset = first.page_size if isinstance(first, Meta) else DEFAULT_PAGE_SIZE
-    valid = [meta for meta in (first, decode_meta(file[offset : offset + _BLOCK_BYTES])) if isinstance(meta, Meta)]
+    second = decode_meta(file[offset : offset + _BLOCK_BYTES])
+    valid = [meta for meta in (first, second) if isinstance(meta, Meta)]
     if not valid:
         raise ValueError(first)
     return max(valid, key=lambda meta: meta.txid)

@@ -25,6 +25,7 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, combine
 from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.client.client import Client
+from balsad.client.messages import KeyValue as ServedKey
 from balsad.errors import CompactedError
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
@@ -40,21 +41,28 @@ _ROWS: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class Sample:
+    """The first and last writes of a db file."""
+
     writes: Mapping[bytes, KeyValue] = field(default_factory=dict)
     """By their key in the bucket `key`. A deletion has version 0."""
-    revision: int = 0
-    """Of the file. A raise that no member has served does not count."""
+    revision: int | None = None
+    """The revision of the file, without the bump of a restore on which no member has run. None if it is unreadable."""
 
     def until(self, revision: int) -> Sample:
+        """Leave out the writes after a revision."""
         return replace(self, writes={row: put for row, put in self.writes.items() if put.mod_revision <= revision})
 
 
 def read_sample(host: MemberHost, path: str = "") -> Sample:
-    """Empty if the db file cannot be read. Raises Problem for an unreachable host."""
+    """Sample the member's db file, or the one at `path`. Raises Problem for an unreachable host.
+
+    An unreadable file gives an empty sample, whose verdict is always UNKNOWN.
+    """
     return _read_if_readable(host, sample_of, path) or Sample()
 
 
 def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
+    """Like `read_db`, but also return None for a file that cannot be read."""
     try:
         return read_db(host, read, path)
     except HostUnreachable:
@@ -64,15 +72,70 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
 
 
 def sample_of(view: View) -> Sample:
-    """Raises ValueError, StorageError."""
+    """Sample an open db file. Raises ValueError, StorageError."""
     last, revision = last_revision(view), store_revision(view)
     if is_only_raised(view):
-        last = revision = max(1, bisect_left(range(last), True, key=lambda at: not _read_writes(view, at)) - 1)
-    # A large transaction can fill the rows before the last revision.
-    return Sample(_read_writes(view, 0) | _read_writes(view, last - _ROWS + 1) | _read_writes(view, last), revision)
+        last = revision = _last_row_until(view, last - 1) or 1
+    writes = _read_writes(view, 0)
+    writes |= _read_writes(view, last - _ROWS + 1)
+    writes |= _read_writes(view, last)  # a large transaction can fill the rows before the last revision
+    return Sample(writes, revision)
+
+
+def _last_row_until(view: View, revision: int) -> int | None:
+    """Find the highest revision with a write, up to this one. A scan only goes forward, so this is a search."""
+
+    def is_empty_from(first: int) -> bool:
+        rows = FileBuckets("", view).scan(schema.KEY, first.to_bytes(8), (revision + 1).to_bytes(8), _ROWS)
+        return not any(value for _, value in rows)
+
+    # Steps that double touch few pages, because the write is usually near.
+    first, step = revision, 1
+    while is_empty_from(first):
+        if first == 0:
+            return None
+        first = max(0, first - step)
+        step *= 2
+    return bisect_left(range(revision + 1), True, lo=first, key=is_empty_from) - 1
+
+
+def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Sample:
+    """Sample the last puts up to `revision` that have survived a later compaction. Otherwise like `read_sample`.
+
+    They were current at that revision, so each copy of this history at that revision has them.
+    """
+
+    def read(view: View) -> Sample | None:
+        finished = FileBuckets("", view).get(schema.META, schema.FINISHED_COMPACT)
+        if finished is None or schema.decode_revision(finished)[0] < revision:
+            return None
+        if (last := _last_row_until(view, revision)) is None:
+            return None
+        puts = {row: write for row, write in _read_writes(view, last).items() if not _is_deletion(write)}
+        return Sample(puts).until(revision)
+
+    return _read_if_readable(host, read, path) or Sample()
+
+
+def is_seen_to_lack(sample: Sample, host: MemberHost, path: str) -> bool:
+    """Whether a db file is readable, and lacks a sampled write. Raises Problem for an unreachable host."""
+
+    def lacks_a_write(view: View) -> bool:
+        for row, write in sample.writes.items():
+            value = FileBuckets("", view).get(schema.KEY, row)
+            if not value or _decode_write(row, value) != write:
+                return True
+        return False
+
+    return bool(sample.writes and _read_if_readable(host, lacks_a_write, path))
+
+
+def _is_deletion(write: KeyValue) -> bool:
+    return write.version == 0
 
 
 def _read_writes(view: View, first_revision: int) -> dict[bytes, KeyValue]:
+    """Read a few rows from a revision on."""
     writes = {}
     for row, value in FileBuckets("", view).scan(schema.KEY, max(0, first_revision).to_bytes(8), None, _ROWS):
         if value:  # a restore marks its new revision with an empty row
@@ -85,7 +148,7 @@ def _decode_write(row: bytes, value: bytes) -> KeyValue:
         write = KeyValue.FromString(value)
     except DecodeError as error:
         raise ValueError(str(error)) from error
-    if not write.version:
+    if _is_deletion(write):  # its row has only the key
         write.mod_revision = schema.decode_revision(row)[0]
     return write
 
@@ -97,12 +160,12 @@ def _summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
 
 
 def look_up_on_host(sample: Sample, host: MemberHost, path: str = "") -> Sampled:
-    """In the member's db file, or in another on its host. Raises Problem for an unreachable host."""
+    """Look up a sample in the member's db file, or in the one at `path`. Raises Problem for an unreachable host."""
     return _read_if_readable(host, lambda view: look_up_in_db(sample, view), path) or Sampled()
 
 
 def look_up_in_file(sample: Sample, path: str) -> Sampled:
-    """In a db file on this machine."""
+    """Look up a sample in a db file on this machine. The verdict is UNKNOWN if that cannot be read."""
     try:
         with open_view(path) as view:
             return look_up_in_db(sample, view)
@@ -111,39 +174,61 @@ def look_up_in_file(sample: Sample, path: str) -> Sampled:
 
 
 def look_up_in_db(sample: Sample, view: View) -> Sampled:
+    """Look up a sample in an open db file, by the table above."""
     compacted, revision = compacted_revision(view), store_revision(view)
-
-    def compare(row: bytes, write: KeyValue) -> Match:
-        if value := FileBuckets("", view).get(schema.KEY, row):
-            if _decode_write(row, value) == write:
-                return Match.SAME
-        elif not compacted < write.mod_revision <= revision:
-            return Match.UNKNOWN
-        return Match.DIFFERENT if write.version else Match.UNKNOWN
-
-    return _summarize(sample, {row: compare(row, write) for row, write in sample.writes.items()})
+    matches = {}
+    for row, write in sample.writes.items():
+        value = FileBuckets("", view).get(schema.KEY, row)
+        must_have_row = compacted < write.mod_revision <= revision
+        if value and _decode_write(row, value) == write:
+            matches[row] = Match.SAME
+        elif (value or must_have_row) and not _is_deletion(write):
+            matches[row] = Match.DIFFERENT
+        else:
+            matches[row] = Match.UNKNOWN
+    return _summarize(sample, matches)
 
 
 async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> Sampled:
-    """The member must have reached the sample's revisions. Raises RequestError."""
-    surviving = set()
+    """Look up a sample through the API of a member that has reached its revisions. Raises RequestError."""
 
-    async def compare(put: KeyValue) -> Match:
+    async def get(key: bytes, revision: int = 0) -> ServedKey | None:
+        response = await client.kv.get(key, revision=revision, serializable=True, timeout=timeout_s)
+        return response.kvs[0] if response.kvs else None
+
+    matches = {}
+    has_surviving_key = False
+    for row, write in sample.writes.items():
         try:
-            kvs = (await client.kv.get(put.key, revision=put.mod_revision, serializable=True, timeout=timeout_s)).kvs
+            matches[row] = _match_at_its_revision(write, await get(write.key, write.mod_revision))
         except CompactedError:
-            kvs = (await client.kv.get(put.key, serializable=True, timeout=timeout_s)).kvs
-            if not kvs or kvs[0].create_revision > put.mod_revision:
-                return Match.UNKNOWN
-            surviving.add(put.key)
-            if put.version and kvs[0].mod_revision > put.mod_revision:
-                has_enough_revisions = 0 < kvs[0].version - put.version <= kvs[0].mod_revision - put.mod_revision
-                may_follow = kvs[0].create_revision == put.create_revision and has_enough_revisions
-                return Match.UNKNOWN if may_follow else Match.DIFFERENT
-        if not put.version:
-            return Match.DIFFERENT if kvs and kvs[0].create_revision < put.mod_revision else Match.UNKNOWN
-        found = [(kv.mod_revision, kv.version, kv.value) for kv in kvs]
-        return Match.SAME if found == [(put.mod_revision, put.version, put.value)] else Match.DIFFERENT
+            present = await get(write.key)
+            if present is None or present.create_revision > write.mod_revision:
+                matches[row] = Match.UNKNOWN  # the key may have been deleted since
+            else:
+                has_surviving_key = True
+                matches[row] = _match_present_version(write, present)
+    sampled = _summarize(sample, matches)
+    return replace(sampled, lacks_every_key=sampled.match is Match.UNKNOWN and not has_surviving_key)
 
-    sampled = _summarize(sample, {row: await compare(put) for row, put in sample.writes.items()})
-    return replace(sampled, lacks_every_key=sampled.match is Match.UNKNOWN and not surviving)
+
+def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:
+    """Compare a write with the key that the member had at that revision."""
+    if _is_deletion(write):
+        has_outlived_it = served is not None and served.create_revision < write.mod_revision
+        return Match.DIFFERENT if has_outlived_it else Match.UNKNOWN
+    if served is None:
+        return Match.DIFFERENT
+    is_equal = (served.mod_revision, served.version, served.value) == (write.mod_revision, write.version, write.value)
+    return Match.SAME if is_equal else Match.DIFFERENT
+
+
+def _match_present_version(write: KeyValue, present: ServedKey) -> Match:
+    """Compare a compacted write with a key that has existed ever since."""
+    if _is_deletion(write) or present.mod_revision <= write.mod_revision:
+        return _match_at_its_revision(write, present)
+    # Each new version needs a revision.
+    new_versions = present.version - write.version
+    new_revisions = present.mod_revision - write.mod_revision
+    may_follow = present.create_revision == write.create_revision and 0 < new_versions <= new_revisions
+    return Match.UNKNOWN if may_follow else Match.DIFFERENT

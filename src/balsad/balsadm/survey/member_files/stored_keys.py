@@ -22,6 +22,7 @@ class SalvagedKeys(NamedTuple):
 
 
 def read_snapshot_keys(ssh: str, path: str) -> KeySet:
+    """Read a plain db file. `ssh` is empty for this machine."""
     if not ssh:
         return read_file_keys(path)
     with fetched(ssh, path) as local:
@@ -29,13 +30,13 @@ def read_snapshot_keys(ssh: str, path: str) -> KeySet:
 
 
 def salvage_directory_keys(ssh: str, path: str) -> SalvagedKeys:
-    """What can be read of the db file and the log in a directory that was found."""
+    """Read what is intact of the db file and the log in an old data directory."""
     with fetched(ssh, path) as member:
         return _salvage_keys(os.path.dirname(member), path)
 
 
 def salvage_member_keys(host: MemberHost) -> SalvagedKeys:
-    """What can be read of a member's db file and its log."""
+    """Read what is intact of a member's db file and its log."""
     with scratch_dir(os.environ, "restores") as scratch:
         data_dir = os.path.join(scratch, "copy")
         HostWork(host, "").fetch_data_dir(data_dir)
@@ -52,7 +53,7 @@ def read_member_keys(host: MemberHost) -> KeySet:
 
 
 def read_applied_keys(host: MemberHost) -> KeySet:
-    """The keys of a member's db file alone. Unlike its log, that has no write which a later leader has rejected."""
+    """Read a member's db file alone. Unlike its log, that has no write which a later leader has rejected."""
     with scratch_dir(os.environ, "restores") as scratch:
         data_dir = os.path.join(scratch, "copy")
         HostWork(host, "").fetch_data_dir(data_dir)
@@ -60,6 +61,7 @@ def read_applied_keys(host: MemberHost) -> KeySet:
 
 
 def _salvage_keys(data_dir: str, name: str) -> SalvagedKeys:
+    """Apply the log of a local copy to its db file. Errors mention `name` instead of the temporary path."""
     with scratch_dir(os.environ, "restores") as scratch:
         path = os.path.join(scratch, "db")
         try:

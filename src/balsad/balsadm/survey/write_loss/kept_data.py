@@ -71,6 +71,7 @@ from balsad.balsadm.survey.member_files.histories import (
     covers_every_quorum,
     has_same_history,
     have_one_revision_count,
+    newest_log,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, Loss, LossKind
@@ -86,7 +87,7 @@ class Kept(ABC):
 
     @abstractmethod
     def lacks(self, position: DataPosition) -> Loss | None:
-        """None if it contains every write that can be read in the member's files."""
+        """Return the writes in the member's files that are lost; None if the kept data contains them all."""
 
     @abstractmethod
     def follows(self, position: DataPosition) -> bool:
@@ -105,10 +106,11 @@ class Kept(ABC):
         return self.history(position) is not Match.SAME
 
     def can_compare(self, position: DataPosition) -> bool:
+        """Whether enough of the member's files is readable for `lacks` to be complete."""
         return position.has_log
 
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
-        """Those that can show whose writes are missing."""
+        """Select the members whose member lists show who else may have had writes."""
         return positions
 
     def covers_only_keys(self, position: DataPosition) -> bool:
@@ -121,6 +123,8 @@ class Kept(ABC):
 
 @dataclass(frozen=True, slots=True)
 class KeptLog(Kept):
+    """The data of one member, the source, from which a new cluster is made."""
+
     source: DataPosition
     follows_source: bool = False
     """Whether the source is yet to be copied."""
@@ -135,7 +139,7 @@ class KeptLog(Kept):
         return position.name == self.source.name
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
-        if position.db_revision <= 1 or position.is_reported or self.source.is_reported:
+        if not position.has_applied_writes or position.is_reported or self.source.is_reported:
             return False
         return position.name not in self.confirmed or not have_one_revision_count(position, self.source)
 
@@ -155,19 +159,19 @@ class KeptLog(Kept):
         if self.history(position) is Match.DIFFERENT:
             return whole_history(position)
         if not position.has_log:
-            return _revisions(position, source.revision) if source.revision else None
-        if position.is_log_truncated and (revisions := _revisions(position, source.revision)):
+            return _lost_revisions(position, source.revision) if source.has_known_revision else None
+        if position.is_log_truncated and (revisions := _lost_revisions(position, source.revision)):
             return revisions
         if position.end <= source.end:
             return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
         if source.is_reported or position.is_reported:
-            return _revisions(position, source.revision, source_may_have_more=source.is_reported)
+            return _lost_revisions(position, source.revision, source_may_have_more=source.is_reported)
         if (common := _last_common_index(source, position)) is not None:
-            return _entries(position, common)
-        if not position.revision:
+            return _lost_entries(position, common)
+        if not position.has_known_revision:
             return whole_history(position)
-        revisions = _revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
-        return revisions or _entries(position, source.commit)
+        revisions = _lost_revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
+        return revisions or _lost_entries(position, source.commit)
 
     def covers_only_keys(self, position: DataPosition) -> bool:
         if (loss := self.lacks(position)) is not None:
@@ -191,8 +195,12 @@ class KeptLog(Kept):
 
 
 def _last_common_index(source: DataPosition, position: DataPosition) -> int | None:
-    indexes = range(source.index, max(source.begins, position.begins) - 1, -1)
-    return next((index for index in indexes if source.term_at(index) == position.term_at(index)), None)
+    """Find the last entry that both logs have. None if they do not overlap."""
+    first = max(source.begins, position.begins)
+    for index in reversed(range(first, source.index + 1)):
+        if source.term_at(index) == position.term_at(index):
+            return index
+    return None
 
 
 # ---- a snapshot
@@ -226,7 +234,7 @@ class SnapshotMark:
 
 
 def write_mark(position: DataPosition) -> str:
-    """It changes when the member accepts a write, but not in an election."""
+    """Return a text that changes when the member accepts a write, but not in an election."""
     return f"{position.name} {position.cluster_id:x} {position.last_write} {position.revision}"
 
 
@@ -241,7 +249,10 @@ class LastRow(Enum):
 
 
 def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
-    """From this member's files alone. A reinstallation or `etcdutl snapshot restore` can repeat the member IDs."""
+    """Decide from one member's files whether its history contains the snapshot.
+
+    Equal member IDs prove nothing: a reinstallation or `etcdutl snapshot restore` can repeat them.
+    """
     if mark.has_all_of(position):
         return Match.SAME
     if position.revision < max(1, mark.revision):
@@ -264,7 +275,7 @@ def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow)
 def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
     """Whether the snapshot has all changes to the users and roles of a member of its history."""
     kept, own = mark.state, position.state
-    if not kept.auth_digest or not own.auth_digest:
+    if not kept.is_auth_known or not own.is_auth_known:
         return Match.UNKNOWN
     if own.has_pending_auth:
         return Match.DIFFERENT
@@ -273,14 +284,19 @@ def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
 
 
 def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
-    kept, own = mark.state.lease_digest, position.state.lease_digest
-    if not kept or not own or kept == own == MANY:
+    """Whether the snapshot has the same leases as a member of its history."""
+    kept, own = mark.state, position.state
+    if not kept.are_leases_known or not own.are_leases_known:
         return Match.UNKNOWN
-    return Match.SAME if kept == own else Match.DIFFERENT
+    if kept.lease_digest != own.lease_digest:
+        return Match.DIFFERENT
+    return Match.UNKNOWN if own.lease_digest == MANY else Match.SAME
 
 
 @dataclass(frozen=True, slots=True)
 class KeptSnapshot(Kept):
+    """A backup, a snapshot file or salvaged data, from which a new cluster is made."""
+
     mark: SnapshotMark
     verdicts: Sequence[tuple[DataPosition, Match]]
     """Each examined member, with the result of `continues_snapshot`."""
@@ -289,23 +305,31 @@ class KeptSnapshot(Kept):
         return self.mark.has_all_of(position)
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
-        return bool(position.revision) and self.history(position) is not Match.SAME
+        return position.has_known_revision and self.history(position) is not Match.SAME
 
     def history(self, position: DataPosition) -> Match:
-        own = next(verdict for other, verdict in self.verdicts if other == position)
-        sampled = {mark: Match(value) for mark, value in self.mark.earlier}.get(write_mark(position))
-        if not position.has_log or (own is Match.DIFFERENT and position.db_revision >= self.mark.revision):
-            return sampled or own
-        found = {verdict for other, verdict in self.verdicts if other.has_log and has_same_history(other, position)}
-        found.add(sampled or own)
-        return next((verdict for verdict in (Match.SAME, Match.UNKNOWN) if verdict in found), Match.DIFFERENT)
+        by_last_row = next(verdict for other, verdict in self.verdicts if other == position)
+        by_samples = dict(self.mark.earlier).get(write_mark(position))
+        own = by_last_row if by_samples is None else Match(by_samples)
+        is_refuted = by_last_row is Match.DIFFERENT and position.db_revision >= self.mark.revision
+        if is_refuted or not position.has_log:
+            return own
+
+        # Another member of its history can vouch for one that is behind.
+        verdicts = {own}
+        for other, verdict in self.verdicts:
+            if other.has_log and has_same_history(other, position):
+                verdicts.add(verdict)
+        if Match.SAME in verdicts:
+            return Match.SAME
+        return Match.UNKNOWN if Match.UNKNOWN in verdicts else Match.DIFFERENT
 
     def lacks(self, position: DataPosition) -> Loss | None:
-        if not position.revision or self.mark.has_all_of(position):
+        if not position.has_known_revision or self.mark.has_all_of(position):
             return None
         if self.history(position) is Match.DIFFERENT:
             return whole_history(position)
-        loss = _revisions(position, max(1, self.mark.revision))
+        loss = _lost_revisions(position, max(1, self.mark.revision))
         auth, leases = (verdict is Match.DIFFERENT for verdict in self._compare_state(position))
         if auth or leases:
             return replace(loss or _loss(position, LossKind.NO_KEYS, 0), auth=auth, leases=leases)
@@ -315,30 +339,33 @@ class KeptSnapshot(Kept):
         return self.history(position) is not Match.DIFFERENT and Match.UNKNOWN in self._compare_state(position)
 
     def _compare_state(self, position: DataPosition) -> tuple[Match, Match]:
-        """A member that is behind the snapshot's revision has nothing newer, except perhaps users and roles."""
-        if self.mark.state.auth_digest and position.state.auth_revision > self.mark.state.auth_revision:
-            if position.revision < self.mark.revision:
-                return compare_auth(self.mark, position), Match.SAME
-        if position.revision < self.mark.revision or self.mark.has_all_of(position):
+        """Return the verdicts on the member's users and roles, and on its leases."""
+        mark = self.mark
+        if position.revision < mark.revision:
+            # A member that is behind has nothing newer, except perhaps users and roles.
+            has_newer_auth = mark.state.is_auth_known and position.state.auth_revision > mark.state.auth_revision
+            auth = compare_auth(mark, position) if has_newer_auth else Match.SAME
+            return auth, Match.SAME
+        if mark.has_all_of(position):
             return Match.SAME, Match.SAME
-        return compare_auth(self.mark, position), compare_leases(self.mark, position)
+        return compare_auth(mark, position), compare_leases(mark, position)
 
     def follows(self, position: DataPosition) -> bool:
         return False
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
-            return True
+            return True  # the only member was salvaged without a loss
         return not self.mark.is_partial and _covers_newest(list(filter(self.can_compare, positions)))
 
     def can_compare(self, position: DataPosition) -> bool:
         if not position.has_log or self.mark.is_partial:
             return False
+        if position.has_known_revision:
+            return True
         # Without a db file, its log must be a part of the one that was salvaged.
         salvaged = (log for log, _ in self.verdicts if self.mark.has_all_of(log))
-        return bool(position.revision) or any(
-            position.end <= log.end and compare_logs(log, position) is Match.SAME for log in salvaged
-        )
+        return any(position.end <= log.end and compare_logs(log, position) is Match.SAME for log in salvaged)
 
 
 # ---- the running cluster
@@ -346,7 +373,7 @@ class KeptSnapshot(Kept):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptCluster(Kept):
-    """The other members, as they responded after the files were read. So they are not behind one of their own."""
+    """The members that keep running. They were asked after the files were read, so they cannot be behind those."""
 
     cluster_id: int = 0
     index: int = 0
@@ -357,14 +384,15 @@ class KeptCluster(Kept):
     has_last_write: bool = False
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
-        return position.db_revision > 1 and not position.is_reported and not self.has_last_write
+        return position.has_applied_writes and not position.is_reported and not self.has_last_write
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:
             return Match.UNKNOWN if position.is_reported else Match.SAME
         is_ahead = position.commit > self.index or position.db_revision > self.revision
         has_split = not self.member_ids.isdisjoint(position.removed)  # --force-new-cluster
-        if position.cluster_id not in (0, self.cluster_id) or is_ahead or has_split:
+        has_other_id = bool(position.cluster_id) and position.cluster_id != self.cluster_id  # only a log has the ID
+        if has_other_id or is_ahead or has_split:
             return Match.DIFFERENT
         if position.revision <= 1 and self.samples is Match.UNKNOWN:
             return Match.SAME
@@ -383,12 +411,14 @@ class KeptCluster(Kept):
 # ---- the size of a loss
 
 
-def _entries(position: DataPosition, after: int) -> Loss | None:
+def _lost_entries(position: DataPosition, after: int) -> Loss | None:
+    """Describe the loss of the logged writes after an index; None if there are none."""
     count = sum(index > after for index in position.writes)
     return _loss(position, LossKind.ENTRIES, count) if count else None
 
 
-def _revisions(position: DataPosition, after: int, *, source_may_have_more: bool = False) -> Loss | None:
+def _lost_revisions(position: DataPosition, after: int, *, source_may_have_more: bool = False) -> Loss | None:
+    """Describe the loss of the member's revisions above `after`; None if there are none."""
     if position.revision <= after:
         return None
     if not position.has_log or position.is_reported:  # its log may have more
@@ -401,10 +431,13 @@ def _revisions(position: DataPosition, after: int, *, source_may_have_more: bool
 
 
 def whole_history(position: DataPosition) -> Loss | None:
+    """Describe the loss of all of a member's writes; None if it has none."""
     if not position.has_writes:
         return None
-    if not position.revision:  # its db cannot be read
-        return _loss(position, LossKind.ENTRIES, position.index if position.begins else len(position.writes))
+    if not position.has_known_revision:  # its db cannot be read
+        has_whole_log = position.begins == 0
+        return _loss(position, LossKind.ENTRIES, len(position.writes) if has_whole_log else position.index)
+    # The first write to a key has revision 2. Writes to users and leases have none.
     count = max(position.revision - 1, len(position.writes))
     loss = _loss(position, LossKind.HISTORY, count, min(2, position.revision))
     return loss if position.has_log else replace(loss, bound=Bound.AT_LEAST)
@@ -423,7 +456,5 @@ def _loss(position: DataPosition, kind: LossKind, count: int, first_revision: in
 
 
 def _covers_newest(positions: Sequence[DataPosition]) -> bool:
-    """Checks the cluster with the most examined members."""
-    ids = [position.cluster_id for position in positions]
-    newest = max(positions, key=lambda log: (ids.count(log.cluster_id), log.end), default=None)
-    return newest is not None and covers_every_quorum(newest, positions)
+    """Whether these logs have each acknowledged write of the cluster to which most of them belong."""
+    return bool(positions) and covers_every_quorum(newest_log(positions), positions)

@@ -1,4 +1,4 @@
-"""Reads what kept_data.py needs besides the members' positions. It decides nothing. All functions raise Problem."""
+"""Reads what kept_data.py needs besides the members' positions. All functions raise Problem."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from balsad.server.storage.bolt import View
 def with_samples(
     kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Sampled]
 ) -> KeptLog:
-    """`compare` looks a sample up in the source's db file."""
+    """Add what the source has of each member's sampled writes. `compare` looks up a sample in the source's db file."""
     samples, confirmed = {}, set()
     for host, position in zip(hosts, positions, strict=True):
         if kept.needs_samples(position):
@@ -45,13 +45,15 @@ def with_samples(
             samples[position.name] = sampled.match
             if sampled.has_last_write:
                 confirmed.add(position.name)
-        elif position.db_revision > 1 and not kept.is_source(position):
+        elif position.has_applied_writes and not kept.is_source(position):
+            # The logs have decided its history, but equal logs do not prove equal data.
             if compare(read_sample(host)).match is not Match.DIFFERENT:
                 confirmed.add(position.name)
     return replace(kept, samples=samples, confirmed=frozenset(confirmed))
 
 
 def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
+    """Describe an open snapshot, so that members can be compared with it after the file is gone."""
     rows = FileBuckets("", view).scan(schema.KEY, last_revision(view).to_bytes(8), None, 1)
     key, value = rows[0] if rows else (b"", b"")
     return SnapshotMark(
@@ -66,30 +68,50 @@ def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") 
 
 
 def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberHost]) -> SnapshotMark:
-    """A member that is behind a snapshot lacks its last row. So its own writes are looked up while `view` is open."""
+    """Record in the mark which members are an earlier state of the snapshot.
+
+    Such a member lacks the snapshot's last row, so its own writes are looked up while the snapshot is open as `view`.
+    """
     earlier = []
     for host in hosts:
-        with suppress(Problem):  # the data gate reports a host or a file that cannot be read
-            if not 1 < (read_db(host, plausible_revision) or 0) < mark.revision:
+        # A member without a verdict counts as another history. The data gate reports why it cannot be read.
+        with suppress(Problem):
+            position = _read_if_behind(host, mark.revision)
+            if position is None:
                 continue
-            (position,) = read_positions([host])
-            # An only voter is behind no snapshot of its own history.
-            is_behind = position.revision < mark.revision and len(position.voters) > 1
-            if is_behind and (sampled := look_up_in_db(read_sample(host), view)).match is Match.SAME:
+            sampled = look_up_in_db(read_sample(host), view)
+            if sampled.match is Match.SAME:
                 is_confirmed = sampled.has_last_write and position.has_exact_revision
                 earlier.append((write_mark(position), Match.SAME if is_confirmed else Match.UNKNOWN))
     return replace(mark, earlier=tuple(earlier))
 
 
+def _read_if_behind(host: MemberHost, revision: int) -> DataPosition | None:
+    """Read the position of a member that has keys, and may lag behind a snapshot of its own history."""
+    db_revision = read_db(host, plausible_revision)  # this usually saves the transfer of its log
+    if db_revision is None or db_revision <= 1 or db_revision >= revision:
+        return None
+    (position,) = read_positions([host])
+    can_lag = len(position.voters) > 1
+    return position if can_lag and position.revision < revision else None
+
+
 def examine_snapshot(
     mark: SnapshotMark, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]
 ) -> KeptSnapshot:
-    rows = on_all(list(zip(hosts, positions, strict=True)), lambda pair: _read_last_row(mark, *pair))
-    pairs = zip(positions, rows, strict=True)
-    return KeptSnapshot(mark, [(position, continues_snapshot(mark, position, row)) for position, row in pairs])
+    """Check for each member whether its db file has the snapshot's last row."""
+
+    def examine(member: tuple[MemberHost, DataPosition]) -> tuple[DataPosition, Match]:
+        host, position = member
+        row = _read_last_row(mark, host, position)
+        return position, continues_snapshot(mark, position, row)
+
+    members = list(zip(hosts, positions, strict=True))
+    return KeptSnapshot(mark, on_all(members, examine))
 
 
 def _read_last_row(mark: SnapshotMark, host: MemberHost, position: DataPosition) -> LastRow:
+    """Look up the snapshot's last row in a member's db file."""
     if mark.last_row and not position.is_reported and mark.last_row_revision <= position.db_revision:
         with ignored("system"):  # a damaged page
             value = read_db(host, lambda view: view.get(schema.KEY, bytes.fromhex(mark.last_row)))
@@ -100,7 +122,7 @@ def _read_last_row(mark: SnapshotMark, host: MemberHost, position: DataPosition)
 
 
 def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, position: DataPosition) -> KeptCluster:
-    """The members other than `member_id`, whose files on `host` are at `position`."""
+    """Read the state of the cluster without one member, and look up that member's sampled writes in it."""
     if not position.has_data:
         return KeptCluster()
     sample = read_sample(host)
@@ -112,7 +134,8 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
 
     others = cluster.until("members", probe)
     alive = [member for member in others if member.is_alive]
-    # Each of these has all committed writes. One with more has a history of its own, which the leader does not send.
+    # A member that has served a read has all committed writes, so the lowest of their revisions counts.
+    # One with a higher revision may have a history of its own, which the leader does not send.
     current = [member.revision for member in alive if member.probe is not None and member.probe.served]
     revision = min(current) if current else max(member.revision for member in alive)
     kept = KeptCluster(
@@ -129,6 +152,7 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
 
 
 def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Sampled:
+    """Look up a sample, at another endpoint after each failure. Without the permission, the verdict is UNKNOWN."""
     alternating = cycle(endpoints)
 
     def compare() -> Sampled:

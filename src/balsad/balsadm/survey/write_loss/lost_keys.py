@@ -2,8 +2,10 @@
 
 the comparison with the kept data shows                        so the member loses
 a witness, or writes that its log does not account for         its whole history, unless the logs count its writes
-no witness, and keys that only the member has                  as before; these were lost, or were deleted later
+no witness, and keys that only the member has                  what the logs say; these keys were lost or deleted later
 nothing that the kept data lacks                               no revision, whatever its log might have created
+
+A witness is a key that proves two histories; see history/comparison.py.
 """
 
 from __future__ import annotations
@@ -25,30 +27,39 @@ _NAMES_MAX: Final = 1000
 def groups_to_compare(
     kept: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
 ) -> list[list[DataPosition]]:
-    """The members that lose writes or show a sign of a break. The first of a group has the writes of the others."""
+    """Group the members that lose writes or show a sign of a break.
+
+    The first member of a group has the writes of the others, so only its keys are read.
+    """
     groups: list[list[DataPosition]] = []
     for position in sorted(positions, key=lambda position: position.end, reverse=True):
         if not position.has_writes or kept.is_source(position):
             continue
         # For a member that serves with the kept data, equal hashes say more than its last sampled write.
         is_in_step = position in serving and kept.follows(position) and kept.history(position) is Match.SAME
-        if hashes_differ:
+        if hashes_differ:  # then no log shows which keys a member has
             groups.append([position])
         elif _loses_keys(kept, position) or (kept.is_unconfirmed(position) and not is_in_step):
-            group = next((group for group in groups if _is_prefix(kept, position, group[0])), None)
-            if group is None:
-                groups.append([position])
-            else:
-                group.append(position)
+            _add_to_group(kept, position, groups)
     return groups
 
 
+def _add_to_group(kept: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
+    for group in groups:
+        if _is_prefix(kept, position, group[0]):
+            group.append(position)
+            return
+    groups.append([position])
+
+
 def _loses_keys(kept: Kept, position: DataPosition) -> bool:
+    """Whether the logs and samples already show that the member loses a write to a key."""
     loss = kept.lacks(position)
     return loss is not None and loss.kind != LossKind.NO_KEYS and not kept.follows(position)
 
 
 def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
+    """Whether the keys of `later` include everything that is lost with this member."""
     if not (_loses_keys(kept, position) and _loses_keys(kept, later)) or later.db_reason:
         return False
     if position.is_reported and later.is_reported:
@@ -57,13 +68,20 @@ def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
 
 
 def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
-    """`is_corrupt`: the member runs with the log of the kept data, so a key that it lacks or garbles is no write."""
-    theirs, is_expected = comparison.theirs, _loses_keys(kept, group[0])
-    has_writes = not theirs.is_continued and (is_expected or bool(theirs.own or theirs.further) or not is_corrupt)
+    """List the keys that are lost with a group, given the comparison of its first member with the kept data.
+
+    `is_corrupt` says that the member runs with the log of the kept data. A key that it lacks or garbles is then no
+    write.
+    """
+    furthest, theirs = group[0], comparison.theirs
+    is_expected = _loses_keys(kept, furthest)
+    has_newer_keys = bool(theirs.own or theirs.further)
+    is_only_damaged = is_corrupt and not is_expected and not has_newer_keys
+    has_writes = not theirs.is_continued and not is_only_damaged
     # If two histories have only rewritten the same keys, the longer one can look like a continuation of the other.
-    has_conflicts = has_writes or _is_proven(kept.lacks(group[0]))
+    has_conflicts = has_writes or _is_proven(kept.lacks(furthest))
     deleted = theirs.deleted
-    if comparison.ours.is_continued and kept.history(group[0]) is not Match.DIFFERENT:
+    if comparison.ours.is_continued and kept.history(furthest) is not Match.DIFFERENT:
         deleted = sorted([*deleted, *comparison.ours.own])  # the member once had all of the kept keys
     return KeyLoss(
         members=tuple(position.name for position in group),
@@ -89,7 +107,10 @@ def _list_keys(keys: Sequence[bytes]) -> KeyList:
 
 @dataclass(frozen=True, slots=True)
 class ComparedKept(Kept):
-    """The keys are compared once, for the plan. The logs then show whether a member has accepted more writes."""
+    """Wraps a `Kept`, and corrects its answers by the table above.
+
+    The keys are compared once, for the plan. The logs then show whether a member has accepted more writes.
+    """
 
     kept: Kept
     losses: Sequence[KeyLoss]
@@ -106,8 +127,9 @@ class ComparedKept(Kept):
         if keys.may_be_deleted:
             return Match.UNKNOWN
         is_unchanged = write_mark(position) in keys.write_marks
-        # A member that has served since is covered by its lost revisions, or by the cluster that it follows.
-        return Match.SAME if is_unchanged or self.kept.lacks(position) or self.kept.follows(position) else history
+        # The writes since the comparison are either announced as lost revisions, or reach the kept data.
+        are_later_writes_covered = self.kept.lacks(position) is not None or self.kept.follows(position)
+        return Match.SAME if is_unchanged or are_later_writes_covered else history
 
     def lacks(self, position: DataPosition) -> Loss | None:
         keys, loss = self._loss_of(position), self.kept.lacks(position)
@@ -115,8 +137,10 @@ class ComparedKept(Kept):
             return loss
         if keys.is_other_history:
             return whole_history(position)
-        if loss is None or not keys.is_continued or write_mark(position) not in keys.write_marks:
+        is_unchanged = write_mark(position) in keys.write_marks
+        if loss is None or not keys.is_continued or not is_unchanged:
             return loss
+        # Its log allowed for more revisions, but the keys show that those requests have changed nothing.
         if loss.auth or loss.leases:
             return replace(loss, kind=LossKind.NO_KEYS, count=0, first_revision=0)
         return None

@@ -10,7 +10,7 @@ from balsad.balsadm.survey.member_files.positions import UNKNOWN_WRITE
 
 
 class LossKind(StrEnum):
-    """The values are parts of text IDs."""
+    """The unit in which a loss is stated. The values are parts of text IDs."""
 
     ENTRIES = "entries"
     REVISIONS = "revisions"
@@ -36,9 +36,8 @@ class Loss:
     cluster_id: str
     count: int
     first_revision: int = 0
-    """0 if the writes are known only as log entries."""
     last_revision: int = 0
-    last_write: tuple[int, int] = (0, 0)
+    last_write: tuple[int, int] = UNKNOWN_WRITE
     """The term and index of the member's last write, which show whether it has accepted more since."""
     bound: Bound = Bound.AT_MOST
     auth: bool = False
@@ -46,15 +45,26 @@ class Loss:
     leases: bool = False
     """The same for its leases."""
 
+    @property
+    def has_revision_range(self) -> bool:
+        """False if the writes are known only as log entries. Journals and JSON output then have revision 0."""
+        return self.first_revision > 0
+
     def includes(self, other: Loss) -> bool:
+        """Whether this announced loss covers one that was determined later."""
         if (self.member, self.cluster_id) != (other.member, other.cluster_id):
             return False
         if self.last_write == other.last_write:
             return other.count <= self.count
+        if UNKNOWN_WRITE not in (self.last_write, other.last_write):
+            return False  # the member has accepted another write
+
         # Without one of the two logs, only the revisions can be compared.
-        is_within = other.count <= self.count or 0 < self.first_revision <= other.first_revision
-        has_no_log = UNKNOWN_WRITE in (self.last_write, other.last_write)
-        return has_no_log and is_within and 0 < other.last_revision <= self.last_revision
+        is_end_known = other.last_revision > 0
+        if not is_end_known or other.last_revision > self.last_revision:
+            return False
+        begins_no_earlier = self.has_revision_range and self.first_revision <= other.first_revision
+        return begins_no_earlier or other.count <= self.count
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,22 +134,34 @@ class LostWrites:
     serving: tuple[str, ...] = ()
     """Members that still accept writes, which the result will lack."""
     peer_urls: tuple[str, ...] = ()
-    """Those of all members that the examined files list. The statement holds for these members only."""
+    """The peer URLs of all members that the examined files list. The statement holds for these members only."""
     v2: tuple[V2Loss, ...] = ()
     keys: tuple[KeyLoss, ...] = ()
 
     def beyond(self, announced: LostWrites) -> list[str]:
-        """The members that would lose more than was announced."""
+        """List the members that would lose more than was announced."""
         names = [loss.member for loss in self.members if not announced._includes(loss)]
-        names += [name for name in self.unexamined if name not in announced.unexamined]
-        names += [name for name in self.uncompared if name not in (*announced.uncompared, *announced.unexamined)]
-        names += [name for name in self.damaged if name in self.unexamined and name not in announced.damaged]
+        names += self._newly_uncertain(announced)
         names += [loss.member for loss in self.v2 if loss not in announced.v2]
-        return [name for name in dict.fromkeys([*names, *self.serving]) if name not in announced.serving]
+        names += self.serving
+        # For a member that was announced as serving, the operator has accepted the loss of all later writes.
+        return [name for name in dict.fromkeys(names) if name not in announced.serving]
+
+    def _newly_uncertain(self, announced: LostWrites) -> list[str]:
+        """List the members about whose data less is known than was announced."""
+        names = []
+        for name in self.unexamined:
+            is_newly_damaged = name in self.damaged and name not in announced.damaged
+            if name not in announced.unexamined or is_newly_damaged:
+                names.append(name)
+        for name in self.uncompared:
+            if name not in announced.uncompared and name not in announced.unexamined:
+                names.append(name)
+        return names
 
     def _includes(self, loss: Loss) -> bool:
         if loss.kind == LossKind.NO_KEYS and loss.member in self.keys_only:
-            return True
+            return True  # the statement has said that its users and leases may be lost
         return any(known.includes(loss) for known in self.members)
 
     def as_result(self) -> dict[str, Any]:
@@ -151,9 +173,14 @@ class LostWrites:
             history = (loss.cluster_id, loss.kind)
             counts[history] = max(counts.get(history, 0), loss.count)
         unexamined = [*self.unexamined, *self.uncompared]
-        state = "unknown" if unexamined or self.serving or self.keys_only else "none"
+        if self.members or self.v2:
+            state = "some"
+        elif unexamined or self.serving or self.keys_only:
+            state = "unknown"
+        else:
+            state = "none"
         return {
-            "state": "some" if self.members or self.v2 else state,
+            "state": state,
             "count": sum(counts.values()),
             "is_open": bool(self.serving),
             "unexamined": unexamined,

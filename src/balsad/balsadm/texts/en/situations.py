@@ -103,6 +103,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.deleted": "{name} has deleted {count} key(s) that {other} still has: {prefixes}.",
     "copy.doubtful": "The keys that only {name} has were lost, or were deleted later.",
     "copy.unrelated": "No key shows a common history of {name} and {current}.",
+    "copy.v2": "Only {name} has {count} v2 key(s), which a merge cannot add: {prefixes}.",
+    "copy.v2-unknown": "the v2 keys of {name} could not be read from its files",
     "copy.users": "Only {name} has {count} user(s) or role(s).",
     "copy.diff": "To list the keys, use `diff --from COPY`.",
     "copy.settled": "Not compared, because other data was chosen or has been in use for over a week: {names}.",

@@ -103,6 +103,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.deleted": "{name} 删除了 {other} 中仍然存在的 {count} 个键：{prefixes}。",
     "copy.doubtful": "仅 {name} 拥有的键或已丢失，或是后来被删除的。",
     "copy.unrelated": "没有任何键表明 {name} 与 {current} 有共同的历史。",
+    "copy.v2": "有 {count} 个 v2 键仅存在于 {name} 中，合并无法添加它们：{prefixes}。",
+    "copy.v2-unknown": "无法从 {name} 的文件中读取其 v2 键",
     "copy.users": "有 {count} 个用户或角色仅存在于 {name} 中。",
     "copy.diff": "要列出这些键，请使用 `diff --from COPY`。",
     "copy.settled": "因已选用其他数据或其他数据已使用一周以上，未比较：{names}。",

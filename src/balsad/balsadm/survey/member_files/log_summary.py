@@ -1,0 +1,158 @@
+"""Reads a WAL on this machine. It may have gigabytes of values, so only each request's kind and checksum is kept."""
+
+from __future__ import annotations
+
+import json
+import zlib
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from google.protobuf.message import DecodeError
+
+from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
+from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
+from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
+from balsad.base.wire import WireError
+from balsad.server.env import Disk
+from balsad.server.raft.codec import decode_conf_change
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType
+from balsad.server.storage import WalSnapshot
+from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
+from balsad.server.v2store import is_of_clients, request_in
+
+_KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
+_AUTH_READS: Final = ("_get", "_list", "_status")
+
+
+class LoggedWrite(NamedTuple):
+    """A request that may change a client's keys, leases, users or roles."""
+
+    operation: str
+    lease_id: int | None = None
+    """The lease that it grants or revokes."""
+
+    @property
+    def may_change_keys(self) -> bool:
+        return self.operation in _KEY_WRITES
+
+    @property
+    def is_grant(self) -> bool:
+        return self.operation == "lease_grant"
+
+    @property
+    def changes_auth(self) -> bool:
+        return self.operation.startswith("auth_") and not self.operation.endswith(_AUTH_READS)
+
+
+class LogSummary:
+    """The entries after the last raft snapshot. The dictionaries are by index."""
+
+    def __init__(self, disk: Disk, wal_dir: str, *, was_always_alone: bool) -> None:
+        """Read the log. `was_always_alone` says that its member has never had a peer. Raises StorageError."""
+        self.writes: dict[int, LoggedWrite] = {}
+        self.checksums: dict[int, int] = {}
+        self.discarded: dict[int, int] = {}
+        """The checksums of the writes that --force-new-cluster has cut off."""
+        self.has_v2_writes = False
+        self._was_always_alone = was_always_alone
+        self._last_index = 0
+
+        snapshots = valid_snapshot_entries(disk, wal_dir)
+        self.start = snapshots[-1] if snapshots else WalSnapshot()
+        replay = read_log(disk, wal_dir, self.start, self._record)
+        self.entries = replay.entries
+        self.commit = replay.hard_state.commit
+        self.member_id, self.cluster_id = decode_metadata(replay.metadata)
+
+    def _record(self, entry: Entry) -> Entry:
+        """Record the next entry of the file, and return it without its request."""
+        self._forget_replaced(entry)
+        self._last_index = entry.index
+        is_request = entry.type == EntryType.NORMAL and bool(entry.data)
+        if entry.index <= self.start.index or not is_request:
+            return entry
+        self.checksums[entry.index] = zlib.crc32(entry.data)
+        if (write := _write_in(entry)) is not None:
+            self.writes[entry.index] = write
+        elif not self.has_v2_writes:
+            self.has_v2_writes = _sets_v2_key(entry)
+        return Entry(entry.type, entry.term, entry.index, b"")
+
+    def _forget_replaced(self, entry: Entry) -> None:
+        """Drop the earlier entries from this entry's index on. A WAL is append-only, so it still has their records."""
+        # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
+        is_forced = entry.type != EntryType.NORMAL or self._was_always_alone
+        for index in range(entry.index, self._last_index + 1):
+            if is_forced and index in self.writes:
+                self.discarded[index] = self.checksums[index]
+            self.writes.pop(index, None)
+            self.checksums.pop(index, None)
+
+    def term_starts(self) -> tuple[tuple[int, int], ...]:
+        """Return the index and the term of each entry that begins a term."""
+        term = self.start.term
+        starts = [(self.start.index, term)]
+        for entry in self.entries:
+            if entry.term != term:
+                term = entry.term
+                starts.append((entry.index, term))
+        return tuple(starts)
+
+    def members_after(
+        self, index: int, listed: Iterable[KnownMember], removed_ids: Iterable[str]
+    ) -> tuple[tuple[KnownMember, ...], frozenset[str]]:
+        """Apply the membership changes after `index`. Returns the members and the IDs of the removed ones."""
+        members = {member.id: member for member in listed}
+        removed = set(removed_ids)
+        changes = [entry for entry in self.entries if entry.type == EntryType.CONF_CHANGE and entry.index > index]
+        for entry in changes:
+            # A leader proposes a change only when the one before it is committed.
+            is_committed = entry.index <= self.commit or entry is not changes[-1]
+            with suppress(ValueError):  # the cluster has rejected a malformed change too
+                change = decode_conf_change(entry.data)
+                member_id = f"{change.node_id:x}"
+                if change.type != ConfChangeType.REMOVE_NODE:
+                    if member_id not in removed:
+                        _add_or_update(members, change)
+                elif is_committed and member_id in members:
+                    del members[member_id]
+                    removed.add(member_id)
+        return tuple(members.values()), frozenset(removed)
+
+
+def _add_or_update(members: dict[str, KnownMember], change: ConfChange) -> None:
+    """Apply an addition, a promotion or new peer URLs, unless etcd would reject it. Raises ValueError."""
+    fields = json.loads(change.context or b"{}")
+    new = member_of_json({**fields, "id": change.node_id})
+    old = members.get(new.id)
+    if old is not None and fields.get("isPromote"):
+        members[new.id] = replace(old, is_learner=False)
+        return
+    others = [member for member in members.values() if member is not old]
+    is_url_taken = any(set(new.peer_urls) & set(other.peer_urls) for other in others)
+    if new.peer_urls and not is_url_taken:
+        members[new.id] = new if old is None else replace(old, peer_urls=new.peer_urls)
+
+
+def _write_in(entry: Entry) -> LoggedWrite | None:
+    """Classify a request. None unless it may change a client's data, which balsadm's own lock does not."""
+    if (request := store_request(entry)) is None:
+        return None
+    operation = operation_of(request)
+    if operation in ("lease_grant", "lease_revoke"):
+        lease_id = getattr(request, operation).ID
+        return None if lease_id in LOCK_IDS else LoggedWrite(operation, lease_id)
+    write = LoggedWrite(operation)
+    if write.changes_auth or (write.may_change_keys and written_keys(request)):
+        return write
+    return None
+
+
+def _sets_v2_key(entry: Entry) -> bool:
+    try:
+        request = request_in(entry.data)
+    except (WireError, DecodeError):  # no member can have applied it
+        return False
+    return request is not None and request.method in ("PUT", "POST") and is_of_clients(request)
