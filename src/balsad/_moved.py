@@ -184,6 +184,9 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.cli.past_when": "balsad.balsadm.history.points",
     "balsad.balsadm.cli.stored": "balsad.balsadm.history.sources",
     # balsadm: repair
+    "balsad.balsadm.cli.setup.pods": "balsad.balsadm.invocation.pod_refusals",
+    "balsad.balsadm.cli.diagnosis.space": "balsad.balsadm.invocation.space_advice",
+    "balsad.balsadm.cli.repair.damaged_data": "balsad.balsadm.invocation.repairs.damaged_data",
     "balsad.balsadm.cli.repairs": "balsad.balsadm.operations.engine.runner",
     "balsad.balsadm.cli.recover_cluster": "balsad.balsadm.operations.recover.rebuild",
     "balsad.balsadm.operations.recover.living": "balsad.balsadm.operations.engine.cluster_client",
@@ -328,6 +331,7 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "cli.kubernetes.k8s_delete": {
             "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
         },
+        "cli.operation": {"refuse_for_pods": "invocation.launcher:refuse_for_pods"},
         "guard.history": {"Facts": "guard.history:ClusterView"},
         "guard.rules": {"Situation": "guard.rules:RuleInputs"},
         "survey.member_files.histories": {"Verdict": "survey.member_files.histories:Match"},
@@ -343,6 +347,7 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },
+        "operations.recover.replace_member": {"find_member": "operations.recover.member_selection:find_member"},
         "operations.recover.survivors": {"read_survivor": "survey.member_files.positions:read_log_end"},
     }.items()
 }

@@ -18,6 +18,8 @@ from tests.kit.waiting import TIMEOUT_S, wait_until
 
 PREFIX = "load/"
 PAUSE_S = 0.1
+BURST_KEYS = 400
+"""Writers run at full speed up to here, so that a kill after `wait` finds entries in flight. Then they are paced."""
 
 
 class Load:
@@ -56,7 +58,8 @@ class Load:
             try:
                 await client.kv.put(key, "x" * 100, timeout=3)
                 self.acknowledged.add(key.encode())
-                await sleep(client.loop, self._pause_s)
+                is_paced = len(self.acknowledged) > BURST_KEYS
+                await sleep(client.loop, self._pause_s or (PAUSE_S if is_paced else 0))
             except RequestError:
                 await sleep(client.loop, PAUSE_S)
             if len(self.acknowledged) > 200:

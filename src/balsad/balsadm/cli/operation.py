@@ -1,74 +1,21 @@
-"""Connects the flags of a command to the runner of operations."""
+"""Makes a command's `Launcher`. It gets the guard's maintenance window here, because `invocation` is below `guard`."""
 
 from __future__ import annotations
 
-import os
-from functools import partial
-
-from balsad.balsadm.base.journal import refuse_second
-from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.guard.maintenance import Window
-from balsad.balsadm.invocation.context import Context, Done
-from balsad.balsadm.operations.engine.file_access import FileAccess
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.invocation.launcher import file_access as file_access
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.survey.logs.member_log import report_member
+
+
+def launcher(context: Context) -> Launcher:
+    return Launcher(context, Window)
 
 
 def make_runner(context: Context) -> Runner:
-    """From now on, every failure of the command names the next commands. Raises Problem."""
-    TIMING.load(os.environ)
-    context.session.needs_one_cluster = True
-    context.announce_cluster()
-    refuse_for_pods(context)
-    common = {*context.command.root.persistent_flags.flags, "yes"}
-    given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
-    flags = [word for name in given for word in context.as_typed(name)]
-    context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *flags)
-    decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
-    values = {flag.former_name or flag.name: flag.value for flag in decisive}
-    return Runner(
-        session=context.session,
-        output=context.output,
-        # Journals keep a flag's first name, so that the command resumes the operation under any alias of the flag.
-        command=[context.name, *context.args, *(f"--{name}={value}" for name, value in sorted(values.items()))],
-        confirm=context.confirm,
-        make_claim=partial(Window, context),
-        observe_s=_observe_s(context.flag("observe")),
-        report_member=partial(report_member, context.output),
-    )
-
-
-def file_access(context: Context) -> FileAccess:
-    return FileAccess(context.output, context.confirm, is_dry_run=context.flags.on("dry-run"))
-
-
-def refuse_for_pods(context: Context) -> None:
-    """Raises Problem if the members run in pods, and the command or one of its flags does not apply to those."""
-    if statefulset := context.session.connection.statefulset:
-        from balsad.balsadm.cli.setup.pods import refuse_unsupported
-
-        refuse_unsupported(context, statefulset)
+    return launcher(context).make_runner()
 
 
 def start(context: Context, *, supersedes: bool = False) -> Runner:
-    """The runner for a new operation. If this same command was interrupted, it is resumed instead.
-
-    Raises: Done after resuming; Problem if another operation is unfinished, unless this one `supersedes` it.
-    """
-    runner = make_runner(context)
-    journal = runner.interrupted
-    if journal is not None and journal.facts.get("command") == runner.command and not context.flags.on("dry-run"):
-        runner.resume(journal, timeout_s=parse_duration(context.flag("timeout")) if context.given("timeout") else None)
-        raise Done
-    if not supersedes:
-        refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
-    return runner
-
-
-def _observe_s(text: str) -> float | None:
-    if not text:
-        return None
-    return 0.0 if text in ("0", "0s") else parse_duration(text)
+    return launcher(context).start(supersedes=supersedes)

@@ -61,7 +61,7 @@ def commands() -> list[Command]:
             result={
                 "situation": str,
                 "plan": [str],
-                "steps": [{"command": str, "code": int, "result": {}}],
+                "steps": [{"command": str, "action": Maybe({}), "code": int, "result": {}}],
                 "copies": [COPY],
             },
             commands=_recover(),

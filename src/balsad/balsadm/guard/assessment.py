@@ -9,7 +9,6 @@ from typing import Any, Final
 from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
@@ -28,6 +27,7 @@ from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.errors import RequestError
 
 REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "target-option", "identity"))
@@ -142,7 +142,7 @@ def _objection_of_recover(context: Context, name: str) -> str:
     """Why `recover --yes` would not replace this member now; empty if it would."""
     output = run_balsadm(context, "guard-look", REPAIR_FLAGS, "recover", "--dry-run", timeout_s=_HASH_TIMEOUT_S)
     step = next(iter(output["result"].get("steps", ())), None)
-    if step is not None and step["command"] != command_line("balsadm", "recover", "member", name):
+    if step is not None and RecoverMember.of_result(step.get("action") or {}) != RecoverMember(name):
         return context.text("guard.other-repair", command=step["command"])
     if output["code"]:
         return _without_commands(context, output)

@@ -7,9 +7,7 @@ host. Hosts are inspected for each command: a record could predate the last move
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
-from contextvars import ContextVar
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
@@ -25,37 +23,16 @@ from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.model.release import Release, release_of_image
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.programs import release_of_process
-from balsad.balsadm.hosts.transport.interface import reusing_shells
+from balsad.balsadm.hosts.survey_cache import surveying_once as surveying_once
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 
 _DEFAULT_PEER_PORT: Final = 2380
 DEFAULT_QUOTA_BYTES: Final = 2 << 30
-_surveys: Final[ContextVar[dict[tuple[str, str, str, bool], HostSurvey] | None]] = ContextVar("surveys", default=None)
 
 
 class NoSupervisor(Problem):
     """Nothing was found that could stop and start the member."""
-
-
-@contextmanager
-def surveying_once() -> Iterator[None]:
-    """For a block that changes no host, such as one plan: its inspections of a member share one survey."""
-    token = _surveys.set({})
-    try:
-        with reusing_shells():
-            yield
-    finally:
-        _surveys.reset(token)
-
-
-def _survey(host: MemberHost, *, with_containers: bool) -> HostSurvey:
-    surveys, key = _surveys.get(), (host.name, host.ssh, host.service.removesuffix(".service"), with_containers)
-    if surveys is None:
-        return survey_host(host, with_containers)
-    if key not in surveys:
-        surveys[key] = survey_host(host, with_containers)
-    return surveys[key]
 
 
 def inspect_installation(
@@ -191,9 +168,9 @@ class _Inspection:
 
     def _select_servers(self) -> None:
         host = self.configured
-        self.survey = _survey(host, with_containers=False)
+        self.survey = survey_host(host, with_containers=False)
         if self._needs_containers():
-            self.survey = _survey(host, with_containers=True)
+            self.survey = survey_host(host, with_containers=True)
         self.result = Installation(host=replace(host, uses_sudo=bool(self.survey.sudo_user)))
         matches = self._with_processes(self._matches())
         if self._belongs_to_distribution(matches):

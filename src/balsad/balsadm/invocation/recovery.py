@@ -20,14 +20,16 @@ from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane import check_control_plane
 from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.hosts.process_watch import ProcessWatch
+from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
+from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
+from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import settle_declined
@@ -43,7 +45,6 @@ from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
 _ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
 """Findings with remedies of their own. The cluster is not healthy while one of them is an error."""
-_OWN_FLAGS: Final = ("gone", "from", "address")
 _PASSING: Final = (
     SituationId.PARTITIONED,
     SituationId.LAGGING,
@@ -76,10 +77,13 @@ class Dialog(Protocol):
 
 
 class Recovery:
-    def __init__(self, context: Context, answers: Answers, dialog: Dialog) -> None:
+    def __init__(self, context: Context, answers: Answers, dialog: Dialog, make_claim: ClaimFactory) -> None:
         self.context, self.output, self.session = context, context.output, context.session
         self.answers = answers
         self.dialog = dialog
+        self._make_claim = make_claim
+        self._host_surveys = HostSurveys()
+        """Of the last survey."""
         self.steps: list[dict[str, object]] = []
         self.attempted: set[RecoveryAction] = set()
         self.outdated: set[RecoveryAction] = set()
@@ -94,7 +98,8 @@ class Recovery:
         while not _is_final(report, situation):
             self.output.result["situation"] = situation.id.value
             self.dialog.describe(report, situation)
-            require_root(self.context)
+            with surveying_once(self._host_surveys):
+                require_root(self.context)
             action = situation.action
             if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
                 if situation.question is Question.AGREE:
@@ -141,7 +146,10 @@ class Recovery:
         checks = [*_CHECKS, *_ALSO_REPORTED]
         if any(isinstance(action, Rebuild) for action in self.attempted):  # it has compared the keys of all members
             checks.remove("hash-differs")
-        report = examine(self.context, checks, depth=depth)
+        self._host_surveys = HostSurveys()
+        with surveying_once(self._host_surveys):
+            self.context.announce_cluster()  # without a cluster file, this inspects the local host
+            report = examine(self.context, checks, depth=depth)
         if (
             report.failure is not None
             and report.failure.code == USAGE
@@ -214,24 +222,37 @@ class Recovery:
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
     def _operate(self, report: Report, situation: Situation, action: Operate) -> None:
         if action.needs_root and not self.session.connection.user:
             self._require_login()
         self._follow_hosts(report)
-        step = DelegatedContext(self.context, make_root(), action.arguments, _OWN_FLAGS)
-        self.dialog.announce(situation, action)
-        # Kubernetes keeps restarting a failing pod, which may also join by itself once enough members serve.
-        is_in_pods = self.session.connection.statefulset is not None
-        if not step.run(may_be_outdated=is_in_pods and action not in self.outdated):
-            self.output.say("recover.plan-outdated")
-            self.outdated.add(action)
-            self.attempted.discard(action)
-            return
+        requested = action
+        if isinstance(action, Rebuild):
+            requested = replace(action, members=(*action.members, *self.context.flags.texts("members")))
+        step = DelegatedContext(self.context, requested)
+        survey = Diagnosed(report.members, self._host_surveys.for_later(_changing_hosts(report)))
+        self.dialog.announce(situation, requested)
+        with step.running():
+            try:
+                carry_out(Launcher(step, self._make_claim, survey), requested)
+            except Problem as problem:
+                if not self._may_plan_again(problem, action):
+                    raise
+                self.output.say("recover.plan-outdated")
+                self.outdated.add(action)
+                self.attempted.discard(action)
+                return
         self.output.adopt(step.output)
-        self.steps.append({"command": step.line, "code": step.output.code, "result": step.output.result})
+        described = {"command": requested.line, "action": requested.as_result()}
+        self.steps.append({**described, "code": step.output.code, "result": step.output.result})
         self._reconnect(report)
+
+    def _may_plan_again(self, problem: Problem, action: Operate) -> bool:
+        """Kubernetes keeps restarting a failing pod, which may also join by itself once enough members serve."""
+        is_in_pods = self.session.connection.statefulset is not None
+        return is_in_pods and problem.id == "plan-changed" and action not in self.outdated
 
     def _require_login(self) -> None:
         """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
@@ -277,7 +298,7 @@ class Recovery:
         self.output.say("recover.starts-again" if situation.id is SituationId.FAILED else "recover.starts")
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         self._await_started({host.name: ProcessWatch(host) for host in hosts})
         self.output.report(*disabled_at_boot(hosts))
 
@@ -308,6 +329,13 @@ def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
     if liveness is Liveness.UNKNOWN:  # the survey also finds an etcd that another program embeds
         return not member.host.is_running
     return liveness in (Liveness.CRASH_LOOP, Liveness.EXITED)
+
+
+def _changing_hosts(report: Report) -> list[str]:
+    """Return the hosts with a process that does not respond. In a crash loop, it has ended before the plan is made."""
+    silent = {member.name for member in report.facts.members if not member.responds}
+    installations = [visit.installation for name, visit in report.visits.items() if name in silent]
+    return [installation.host.ssh for installation in installations if installation.running is not None]
 
 
 def _hung(report: Report, situation: Situation) -> list[str]:

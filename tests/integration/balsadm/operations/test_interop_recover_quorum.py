@@ -45,9 +45,9 @@ def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
         dropped = 0
         watching = Load(cluster, "watched", writers=0)
         for number in range(ROUNDS):
+            lost = cluster.leader()
             load = Load(cluster, str(number))
             load.wait()
-            lost = cluster.leader()
             for host in cluster.hosts:
                 host.kill()
             load.end()

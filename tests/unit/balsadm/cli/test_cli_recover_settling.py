@@ -25,7 +25,7 @@ def test_a_survey_that_outlasts_the_wait_is_repeated_once(surveys, expected, mon
     monkeypatch.setattr(TIMING, "poll_s", 0)
     report = SimpleNamespace(facts=SimpleNamespace(members=[]))
     situations = (Situation(id=SituationId[name], members=("etcd-1",)) for name in surveys)
-    recovery = Recovery(SimpleNamespace(output=SimpleNamespace(muted=nullcontext), session=None), Answers(), None)
+    recovery = Recovery(SimpleNamespace(output=SimpleNamespace(muted=nullcontext), session=None), Answers(), None, None)
     monkeypatch.setattr(recovery, "_survey", lambda: (report, next(situations)))
 
     assert recovery._settled()[1].id.name == expected

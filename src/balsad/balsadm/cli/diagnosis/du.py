@@ -7,7 +7,6 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
-from balsad.balsadm.cli.diagnosis.space import advising_if_stopped, report_responsible
 from balsad.balsadm.cluster.members import MemberStatus, probe_cluster
 from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.usage import (
@@ -19,6 +18,7 @@ from balsad.balsadm.history.usage import (
     measure_file,
 )
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.space_advice import advising_if_stopped, report_responsible
 from balsad.ctl.go_text import bytes_of
 from balsad.errors import RequestError
 

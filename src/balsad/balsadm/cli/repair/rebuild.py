@@ -1,234 +1,98 @@
-"""`recover quorum`, `recover reset`, `recover data` and `restore`: the commands that create a new cluster."""
+"""`recover quorum`, `recover reset` and `recover data`, and the files that they and `restore` write for --print."""
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 
 from balsad.balsadm.backup.schedule.installed import installed_jobs
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin
-from balsad.balsadm.base.journal import Journal, new_stamp
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.journal import new_stamp
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.operation import file_access, make_runner, refuse_for_pods, start
-from balsad.balsadm.cli.repair.damaged_data import salvage_member
+from balsad.balsadm.cli.operation import launcher, make_runner
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
-from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
-from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.cluster.member_records import Membership, newest
+from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.v2_keys import V2State, read_v2
 from balsad.balsadm.history.verifier import prepared_source
 from balsad.balsadm.hosts.host_script import archive_name, script_name, write_script
 from balsad.balsadm.hosts.inspection import host_for_script
-from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH, Task
+from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
-from balsad.balsadm.invocation.delegation import DelegatedContext
-from balsad.balsadm.operations.certs.keys import parse_key_file
-from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, NewCluster
+from balsad.balsadm.invocation.launcher import refuse_for_pods
+from balsad.balsadm.invocation.repairs.rebuild import members_of_source, origin_of, rebuild_cluster
 from balsad.balsadm.operations.recover.new_data import members_and_zombies, write_archives
-from balsad.balsadm.operations.recover.rebuild import (
-    RebuildPlanner,
-    RebuildRequest,
-    current_members,
-    refuse_serving,
-    wanted_members,
-)
-from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.operations.recover.outage_gate import refuse_serving
+from balsad.balsadm.operations.recover.rebuild_request import parse_members, wanted_members
 from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
 
 
 def quorum(context: Context) -> None:
-    """Make a new cluster of what is left of one without a majority. Raises Problem while there is one."""
-    runner, cluster = _start(context), connect(context.session, may_be_down=True)
-    refuse_serving(context.session, cluster)
-    context.output.say("quorum.lost", name=context.session.connection.label)
-    _from_survivors(context, runner, cluster)
+    _rebuild(context, RecoverQuorum)
 
 
 def reset(context: Context) -> None:
-    runner, cluster = _start(context), connect(context.session, may_be_down=True)
-    if not context.flags.text("from"):
-        refuse_different_keys(context, cluster)
-    _from_survivors(context, runner, cluster)
+    _rebuild(context, Reset)
 
 
 def data(context: Context) -> None:
-    """Salvage a damaged db or WAL when no healthy member and no backup has the data."""
-    refuse_empty(context, "from", "only", "members")
-    runner, cluster = start(context), connect(context.session, may_be_down=True)
-    refuse_serving(context.session, cluster)
-    with runner.prepared() as journal:
-        planner = _planner(context, cluster, journal)
-        _carry_out(context, runner, planner, planner.from_damaged_data)
+    _rebuild(context, SalvageData)
 
 
-def _carry_out(context: Context, runner: Runner, planner: RebuildPlanner, choose: Callable[[], ClusterPlan]) -> None:
-    began = time.time()
-    runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.plans(choose).__next__, _goal(context))
-    if not isinstance(context, DelegatedContext):  # `recover` says it after its last step
-        say_backups(context, began)
-
-
-def _start(context: Context) -> Runner:
+def _rebuild(context: Context, kind: type[Rebuild]) -> None:
     refuse_empty(context, "from", "only", "members", "print")
-    if not context.flags.text("print"):
-        return start(context)
-    if not context.flags.text("from"):
-        raise Problem("print-without-source", code=USAGE)
-    return make_runner(context)
-
-
-def _from_survivors(context: Context, runner: Runner, cluster: ClusterClient) -> None:
-    """Rebuild from a surviving member, or from the source that --from names: a backup, a file or a data dir."""
-    wanted = context.flags.text("from")
-    if context.flags.text("print"):
-        with opened_copy(context.sources, wanted) as source:
-            print_hosts(context, source)
+    action = action_of_flags(context, kind, context.flags.text("from"))
+    if context.flag("print"):
+        _print_rebuild(context, action)
         return
-    with runner.prepared() as journal:
-        planner = _planner(context, cluster, journal)
-        if not wanted or wanted in planner.find_members().names:
-            _carry_out(context, runner, planner, planner.from_survivor)
-            return
-    rebuild(context, wanted)
+    began = time.time()
+    if rebuild_cluster(launcher(context), action).is_member:
+        say_backups(context, began)
+    else:
+        advise_protection(context)
 
 
-def rebuild(context: Context, source: str, when: str = "") -> None:
-    """All members get the keys of a backup, a file or a data dir. Raises Problem."""
-    try:
-        with opened_copy(context.sources, source, when) as opened:
-            _from_snapshot(context, opened)
-    except Problem as problem:
-        if problem.id == "snapshot-damaged":
-            problem.code = REFUSED  # like every source that does not restore
-        raise
+def action_of_flags(context: Context, kind: type[Rebuild], source: str) -> Rebuild:
+    return kind(source, gone=tuple(context.flags.texts("gone")), members=tuple(context.flags.texts("members")))
 
 
-def _from_snapshot(context: Context, source: OpenedSource) -> None:
-    """It is restored before anything is stopped. Raises Problem."""
-    in_snapshot = _members_of_source(context, source.path)
-    try:
-        context.session.check_cluster()
-    except Problem as problem:
-        # If no member responds, that may be the reason for the rebuild.
-        if problem.code == REFUSED:
-            if _is_empty_successor(context, in_snapshot):
-                context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
-            elif not isinstance(context, DelegatedContext):  # `recover` has shown both, and the operator has chosen
-                raise
-    runner, cluster = make_runner(context), connect(context.session, may_be_down=True)
-    with runner.prepared() as journal:
-        planner = _planner(context, cluster, journal, source)
-        choose_source = partial(planner.from_snapshot, source.path, source.description, in_snapshot)
-        runner.carry_out(cluster, journal, NewCluster, planner.plans(choose_source).__next__, _goal(context))
+def advise_protection(context: Context) -> None:
+    """After a restore, say how to set up backups, unless this machine has them."""
     known = context.session.connection.cluster
     if known is None or not any(installed_jobs(known)):
         context.output.say("protect.after-restore")
 
 
-def _goal(context: Context) -> RebuildGoal:
-    wanted = context.flags.texts("only") or members_flag(context).names
-    return RebuildGoal(wanted=tuple(wanted), gone=tuple(context.flags.texts("gone")))
-
-
-def _request(context: Context, source: OpenedSource | None) -> RebuildRequest:
-    origin = _origin(context, source)
-    return RebuildRequest(
-        members=members_flag(context),
-        only=context.flags.texts("only"),
-        gone=context.flags.texts("gone"),
-        source=context.flag("from"),
-        origin=origin,
-        ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
-        needs_outage=context.name in ("recover quorum", "recover data"),
-        export=_export_command(context, origin),
-    )
-
-
-def _export_command(context: Context, origin: RestoreOrigin) -> str:
-    """A time becomes its revision, because `2h` would mean another point by then."""
-    source = context.flag("from") or "".join(context.args) or "latest"
-    if origin.is_member:
-        return ""
-    point = [origin.backup, f"--at={origin.revision}"] if origin.backup and context.flag("at") else [source]
-    flags = context.given("target", "target-option", "identity", "timeline")
-    return context.session.for_this_cluster(
-        command_line("balsadm", "restore", *point, *flags, "--to-file", SNAPSHOT_PATH)
-    )
-
-
-def _origin(context: Context, source: OpenedSource | None) -> RestoreOrigin:
-    """Without a source, the cluster is made of a member's data."""
-    point = source.point if source else None
-    return RestoreOrigin(
-        target=context.backups.target().url if context.flag("target") else "",
-        target_options=tuple(context.flags.texts("target-option")) if context.flag("target") else (),
-        backup=point.chain.users_base.name if point else "",
-        revision=point.revision if point else 0,
-        is_member=source is None,
-    )
-
-
-def _planner(
-    context: Context, cluster: ClusterClient, journal: Journal, source: OpenedSource | None = None
-) -> RebuildPlanner:
-    return RebuildPlanner(
-        session=context.session,
-        output=context.output,
-        cluster=cluster,
-        journal=journal,
-        request=_request(context, source),
-        access=file_access(context),
-        check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
-        salvage=lambda host: salvage_member(context, host, journal),
-    )
-
-
-def _members_of_source(context: Context, path: str) -> Membership:
-    members, zombies = members_and_zombies(path)
-    for zombie in zombies:
-        context.output.find("zombie-left-out", severity="info", about=zombie.name, member_id=zombie.id)
-    return members
-
-
-def _is_empty_successor(context: Context, known: Membership) -> bool:
-    """Whether a cluster with a new id is the one that was backed up, without its data: the same members, no keys."""
-    try:
-        listed = context.session.call(context.session.client.cluster.members(timeout=context.session.timeout_s)).members
-        keys = context.session.call(
-            context.session.client.kv.get(b"\0", from_key=True, count_only=True, timeout=context.session.timeout_s)
-        ).count
-    except Problem:
-        return False
-    return keys == 0 and {(member.name, tuple(member.peerURLs)) for member in listed} == known.places
-
-
 def members_flag(context: Context) -> Membership:
-    """--members NAME=URL,..., several URLs of one under its name again; no members if not given. Raises Problem."""
-    members: dict[str, list[str]] = {}
-    for entry in context.flags.texts("members"):
-        name, equals, url = entry.partition("=")
-        if not name or not equals or not is_peer_url(url):
-            raise Problem("members-flag", code=USAGE, text=entry)
-        members.setdefault(name, []).append(url)
-    known = (KnownMember(name=name, peer_urls=tuple(urls)) for name, urls in members.items())
-    return Membership(members=tuple(known), source="--members")
+    return parse_members(context.flags.texts("members"))
+
+
+# ---- --print
+
+
+def _print_rebuild(context: Context, action: Rebuild) -> None:
+    if not action.source:
+        raise Problem("print-without-source", code=USAGE)
+    make_runner(context)  # so that a refusal names the next commands
+    cluster = connect(context.session, may_be_down=True)
+    if action.needs_outage:
+        refuse_serving(context.session, cluster)
+    with opened_copy(context.sources, action.source) as source:
+        print_hosts(context, source)
 
 
 def _members_to_print(context: Context, cluster: ClusterClient | None, path: str) -> Membership:
     """The cluster's members, which may have changed since the backup; for another cluster's data, its own members."""
-    saved = _members_of_source(context, path)
-    current, _ = current_members(context.session, cluster)
+    saved = members_of_source(context, path)
+    current = _current_members(context.session, cluster)
     if current is None:
         return saved
     shared_ids = {member.id for member in current.members if member.id} & {member.id for member in saved.members}
@@ -237,6 +101,13 @@ def _members_to_print(context: Context, cluster: ClusterClient | None, path: str
     zombie_ids = {member.id for member in members_and_zombies(path)[1]}
     started = (member for member in current.members if member.name and member.id not in zombie_ids)
     return replace(current, members=tuple(started))
+
+
+def _current_members(session: ClusterSession, cluster: ClusterClient | None) -> Membership | None:
+    """Return the newest member list that is reported or recorded. It reads no host."""
+    recorded = [membership for membership in session.recorded if session.recorded_id in ("", membership.cluster_id)]
+    responses = [] if cluster is None else cluster.memberships([*session.connection.endpoints, *session.other_urls])
+    return newest([*responses, *recorded[-1:]], session.recorded_id)
 
 
 def named_cluster(context: Context) -> ClusterClient | None:
@@ -249,7 +120,7 @@ def named_cluster(context: Context) -> ClusterClient | None:
 
 
 def known_revision(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> int:
-    return reached_revision(context.session, context.output, cluster, _origin(context, source))
+    return reached_revision(context.session, context.output, cluster, origin_of(context, source))
 
 
 def print_hosts(context: Context, source: OpenedSource) -> None:
@@ -258,7 +129,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     named = members_flag(context)
     stamp, cluster = new_stamp(), named_cluster(context)
     known = named if named.members else _members_to_print(context, cluster, source.path)
-    wanted = wanted_members(context.output, _request(context, source), known)
+    wanted = wanted_members(context.output, known, only=context.flags.texts("only"), gone=context.flags.texts("gone"))
     members = [member for member in known.members if member.name in wanted]
     if os.path.exists(directory) and os.listdir(directory):
         raise Problem("folder-not-empty", code=USAGE, path=directory)

@@ -19,6 +19,7 @@ from balsad.balsadm.cli.repair.reporting import say_backups, say_evidence
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.health import Report
 from balsad.balsadm.doctor.hosts import ignored_flags
+from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
@@ -36,9 +37,8 @@ _NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)
 def run(context: Context) -> None:
     refuse_empty(context, "from")
     TIMING.load(os.environ)
-    context.announce_cluster()
     terminal = _Terminal(context)
-    recovery = Recovery(context, _parse_answers(context), terminal)
+    recovery = Recovery(context, _parse_answers(context), terminal, Window)
     try:
         recovery.run()
     except Problem as problem:

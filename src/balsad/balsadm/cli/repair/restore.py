@@ -12,8 +12,15 @@ from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
 from balsad.balsadm.cli.keys.merge import merge_copy
 from balsad.balsadm.cli.keys.rollback import put_back
 from balsad.balsadm.cli.names import refuse_empty, shown
-from balsad.balsadm.cli.operation import start
-from balsad.balsadm.cli.repair.rebuild import known_revision, members_flag, named_cluster, print_hosts, rebuild
+from balsad.balsadm.cli.operation import launcher, start
+from balsad.balsadm.cli.repair.rebuild import (
+    action_of_flags,
+    advise_protection,
+    known_revision,
+    members_flag,
+    named_cluster,
+    print_hosts,
+)
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import OpenedSource, names_source
@@ -21,10 +28,12 @@ from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
+from balsad.balsadm.invocation.repairs.rebuild import restore_cluster
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options, revision_of
 from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
 from balsad.balsadm.output.progress import stage
 from balsad.balsadm.survey.copies.choices import record_export
+from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
@@ -79,7 +88,8 @@ def _restore(context: Context) -> None:
         source, when = when, ""
     ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"], ["to-file"]))
     if not chosen:
-        rebuild(context, source, when)
+        restore_cluster(launcher(context), action_of_flags(context, RestoreCopy, source), when)
+        advise_protection(context)
         return
     if chosen == ["merge"]:
         with opened_copy(context.sources, source, when, needs_users=False, needs_log=False) as opened:

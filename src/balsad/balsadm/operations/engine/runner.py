@@ -43,8 +43,8 @@ from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.inspection import surveying_once
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
@@ -99,6 +99,8 @@ class Runner:
     """None without --observe: a resumed operation then keeps its own period."""
     report_member: Callable[[MemberHost], JournalFacts] | None = None
     """See `Runtime`."""
+    host_surveys: HostSurveys | None = None
+    """Of the diagnosis that has chosen the operation. The first plan uses them; the second reads the hosts again."""
 
     @property
     def interrupted(self) -> Journal | None:
@@ -154,7 +156,8 @@ class Runner:
         # First, because a planner would report the effects of a running operation as faults.
         cluster_lock.await_free_lease()
         began = time.monotonic()
-        operation = plan()
+        with surveying_once(self.host_surveys):
+            operation = plan()
         is_slow = time.monotonic() - began > _SLOW_PLAN_S
         if operation is None:
             verification.verify_unchanged(self.session, cluster, self.output, lambda survey: goal.require(survey, None))
@@ -170,7 +173,8 @@ class Runner:
             self.output.status("operation.checks-again")
         claim = self._claim(journal)
         with _releasing(cluster_lock, journal):
-            baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
+            with surveying_once(self.host_surveys):  # it inspects only the hosts that do not change
+                baseline = take_baseline(cluster, self.session.connection, self.output, operation.intent())
             lock.acquire(cluster_lock, baseline.hosts, claim)
             operation = plan_again(self.output, operation, plan)
             if (displacement := operation.displacement()) is not None:

@@ -39,7 +39,11 @@ from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
-from balsad.balsadm.operations.membership.addresses import host_of, is_host_specific, with_host
+from balsad.balsadm.operations.membership.addresses import (
+    host_of,
+    require_reachable_peer_urls,
+    with_host,
+)
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     cluster_file_keys,
@@ -93,9 +97,7 @@ def plan_add(
     if any(member.name == request.name for member in members):
         raise Problem("member-exists", code=REFUSED, name=request.name).suggest("balsadm status")
     require_healthy(members, "membership-unhealthy")
-    for member in members:
-        if not any(map(is_host_specific, member.member.peerURLs)):
-            raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
+    require_reachable_peer_urls(members)
     inspected = inspect_members(session, cluster)
     report_forced_members(output, inspected)
     model = _choose_model(output, inspected, request)

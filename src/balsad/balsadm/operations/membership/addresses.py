@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts import network
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.ssh import ssh_to
@@ -81,6 +82,13 @@ def is_host_specific(url: str) -> bool:
     address = _parse_ip(host)
     is_generic = host == "localhost" if address is None else address.is_loopback or address.is_unspecified
     return url.startswith("http") and not is_generic
+
+
+def require_reachable_peer_urls(members: Sequence[MemberStatus]) -> None:
+    """Raises Problem if a member has only a peer URL such as localhost, at which a new host could not reach it."""
+    for member in members:
+        if not any(map(is_host_specific, member.member.peerURLs)):
+            raise Problem("peer-url-local", code=REFUSED, member=member.name, url=member.member.peerURLs[0])
 
 
 def initial_cluster(members: Mapping[str, Sequence[str]]) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Sequence
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -18,66 +19,60 @@ from balsad.balsadm.hosts.installed_program import require_not_newer
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
-from balsad.balsadm.hosts.transport.machine import FilesInUse
-from balsad.balsadm.operations.engine.gate import oldest_series, probe_after_election, report_finalizing
-from balsad.balsadm.operations.recover.replace_member import (
-    MemberGoal,
-    MemberPlan,
-    find_member,
-    reinstall_commands,
-)
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
+from balsad.balsadm.operations.engine.intent import known_member
+from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
+from balsad.balsadm.operations.recover.member_selection import find_member, has_name_or_id, is_nameless_at
+from balsad.balsadm.operations.recover.partitions import can_test_connections, refuse_isolated
+from balsad.balsadm.operations.recover.replace_member import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import read_positions
-from balsad.balsadm.survey.member_search.member_hosts import (
-    inspect_member,
-    refuse_host_of_another,
-    report_data_dir,
-)
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir
+from balsad.balsadm.survey.table.actions import RecoverMember
 
 
 class MemberPlanner:
     """Changes nothing. All calls raise Problem."""
 
-    def __init__(self, session: ClusterSession, cluster: ClusterClient, output: Output, goal: MemberGoal) -> None:
-        """Selects the member, which is `old`."""
-        self._session, self._cluster, self._output, self._goal = session, cluster, output, goal
-        peer_url = goal.peer_url
-        if peer_url and not is_peer_url(peer_url):
-            raise Problem("peer-url", code=USAGE, text=peer_url)
-        self.members = members = probe_after_election(session)
-        zombies = find_zombies(members, session.recorded)
-        named = [peer for peer in members if goal.member in (peer.member.name, f"{peer.member.ID:x}")]
-        if zombie := next((peer for peer in named if peer in zombies), None):
-            raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
-        if not named and not peer_url:
-            peer_url = defined_peer_url(goal.member)
-            if not peer_url:
-                raise self._unlisted()
-        self.old, self.others = find_member(members, goal.member, peer_url)
-        self._peer_url = peer_url
+    def __init__(
+        self,
+        session: ClusterSession,
+        cluster: ClusterClient,
+        output: Output,
+        action: RecoverMember,
+        members: Sequence[MemberStatus],
+    ) -> None:
+        """Divide the surveyed `members` into `old`, which the action names, and the `others`."""
+        self._session = session
+        self._cluster = cluster
+        self._output = output
+        self._members = members
+        self._peer_url = self._resolve_peer_url(action)
+        self.old, self.others = find_member(members, action.member, self._peer_url)
 
-    def plan(self, journal: Journal, upgraded_to: str) -> MemberPlan:
-        """`upgraded_to`: the version to which an upgrade has switched the member, ahead of the others."""
-        old, others, peer_url, script_dir = self.old, self.others, self._peer_url, self._goal.script_dir
-        known = KnownMember(
-            name=old.name, id=f"{old.member.ID:x}", peer_urls=(peer_url,) if peer_url else tuple(old.member.peerURLs)
-        )
-        if script_dir:
-            host = host_for_script(known, self._session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
-        else:
-            survivor = max(others, key=lambda other: other.is_healthy).member
-            names = ClusterNames(survivor=hostname_of(survivor.peerURLs[0]), member_id=known.id)
-            host = inspect_member(self._session, known).require_control(Task.REPLACE_MEMBER, names)
+    def plan(self, journal: Journal, upgraded_to: str, script_dir: str = "") -> MemberPlan:
+        """Find and check the member's host, and return the plan.
+
+        `upgraded_to`: the version to which an upgrade has switched the member, ahead of the others.
+        `script_dir`: the directory of --print. The host need not be reachable then, so it is not checked.
+        """
+        old, others = self.old, self.others
+        is_listed = bool(old.member.ID)
+        if not is_listed and is_host_specific(self._peer_url):
+            require_reachable_peer_urls(others)
+
+        host = self._find_host(is_for_script=bool(script_dir))
         refuse_host_of_another(host, old, others)
         report_data_dir(self._output, host)
-        db_bytes = max((peer.status.dbSize for peer in others if peer.status is not None), default=0)
-        if not script_dir:
-            HostWork(host, journal.stamp).require_space_to_replace(db_bytes)
-        old_id = old.member.ID or (0 if script_dir else self._nameless_id(host))
+        old_id = old.member.ID
+        if not is_listed and not script_dir:
+            old_id = self._id_of_nameless_voter(host) or NOT_LISTED
         plan = MemberPlan(
             member=old.name,
             old_id=old_id,
-            is_learner=old.member.isLearner or not old_id,
+            is_learner=old.member.isLearner or old_id == NOT_LISTED,
             host=host,
             stamp=journal.stamp,
             print=script_dir,
@@ -86,40 +81,89 @@ class MemberPlanner:
             upgraded_to=upgraded_to,
         )
         if not script_dir:
+            self._require_disk_space(plan)
             self._require_established_program(plan)
+            self._require_route_to_peers(host)
         report_finalizing(self._output, self._cluster, old, others)
         return plan
 
-    def _nameless_id(self, host: MemberHost) -> int:
-        """Of a voter that is listed without a name, but has run on this host; 0 if there is none.
+    # ---- the member
 
-        The leader may remember its log, so it cannot start empty under that ID.
+    def _resolve_peer_url(self, action: RecoverMember) -> str:
+        """Return the peer URL at which the member joins; empty if it keeps the URLs in the member list."""
+        if action.peer_url and not is_peer_url(action.peer_url):
+            raise Problem("peer-url", code=USAGE, text=action.peer_url)
+        named = [peer for peer in self._members if has_name_or_id(peer, action.member)]
+        for zombie in find_zombies(self._members, self._session.recorded):
+            if zombie in named:  # its repair would overwrite the member that has taken its place
+                raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
+        if named or action.peer_url:
+            return action.peer_url
+        # A StatefulSet defines the URL of each pod, also of one that the cluster has removed.
+        if peer_url := defined_peer_url(action.member):
+            return peer_url
+        raise self._unknown_member(action.member)
+
+    def _unknown_member(self, name: str) -> Problem:
+        """Return the refusal of a name that is not listed. It suggests the member's last recorded peer URL."""
+        self._output.note("member.unlisted", name=name)
+        problem = Problem("no-such-member", code=USAGE, name=name, known=", ".join(peer.name for peer in self._members))
+        for record in reversed(self._session.recorded):
+            for known in record.members:
+                if known.name == name and known.peer_urls:
+                    return problem.suggest(f"{self._output.retry_command} --peer-url={quote(known.peer_urls[0])}")
+        return problem
+
+    def _id_of_nameless_voter(self, host: MemberHost) -> int | None:
+        """Return the ID of a voter that is listed at the peer URL without a name, if the host has its data.
+
+        The leader may remember its log, so it cannot start empty under that ID, and must be removed first.
         """
-        listed = [other.member for other in self.others if self._peer_url in other.member.peerURLs]
-        ids = [member.ID for member in listed if not member.name and not member.isLearner]
-        with suppress(FilesInUse):  # a plan does not open the files of a running pod
-            if ids and read_positions([host])[0].member_id == ids[0]:
-                return ids[0]
-        return 0
+        for other in self.others:
+            if not is_nameless_at(other, self._peer_url) or other.member.isLearner:
+                continue
+            try:
+                (position,) = read_positions([host])
+            except FilesInUse:  # a plan does not open the files of a running pod
+                return None
+            if position.member_id == other.member.ID:
+                return other.member.ID
+        return None
+
+    # ---- its host
+
+    def _find_host(self, *, is_for_script: bool) -> MemberHost:
+        old = self.old
+        peer_urls = (self._peer_url,) if self._peer_url else tuple(old.member.peerURLs)
+        known = KnownMember(name=old.name, id=f"{old.member.ID:x}", peer_urls=peer_urls)
+        if is_for_script:
+            return host_for_script(known, self._session.connection.host_settings(old.name), Task.REPLACE_MEMBER)
+        # A distribution such as k3s is refused with its own procedure, which names a healthy member.
+        survivor = max(self.others, key=lambda other: other.is_healthy).member
+        names = ClusterNames(survivor=hostname_of(survivor.peerURLs[0]), member_id=known.id)
+        return inspect_member(self._session, known).require_control(Task.REPLACE_MEMBER, names)
+
+    def _require_disk_space(self, plan: MemberPlan) -> None:
+        """Require space for the largest database of the others. They have a quorum, so at least one has responded."""
+        db_bytes = max(peer.status.dbSize for peer in self.others if peer.status is not None)
+        HostWork(plan.host, plan.stamp).require_space_to_replace(db_bytes)
 
     def _require_established_program(self, plan: MemberPlan) -> None:
-        """After a package update, the repair would be an upgrade without any checks."""
-        versions = [peer.status.version for peer in self.members if peer.is_alive and peer.status is not None]
+        """Refuse a program that is newer than the cluster's: the repair would be an upgrade without any checks."""
+        versions = [peer.status.version for peer in self._members if peer.is_alive and peer.status is not None]
         try:
             require_not_newer(reinspect(plan.host), [*versions, plan.upgraded_to])
         except Problem as problem:
-            if problem.id == "program-too-new":
-                problem.suggest(*reinstall_commands(plan)[:1])
-                if both := " && ".join(map(self._session.for_this_cluster, reinstall_commands(plan))):
-                    self._output.note("member.reinstall", name=plan.member, command=both)
+            if problem.id == "program-too-new" and (commands := reinstall_commands(plan)):
+                problem.suggest(commands[0])
+                line = " && ".join(map(self._session.for_this_cluster, commands))
+                self._output.note("member.reinstall", name=plan.member, command=line)
             raise
 
-    def _unlisted(self) -> Problem:
-        """The member may have been removed, or be listed without a name. Its last address may still be on record."""
-        name = self._goal.member
-        self._output.note("member.unlisted", name=name)
-        problem = Problem("no-such-member", code=USAGE, name=name, known=", ".join(peer.name for peer in self.members))
-        recorded = [known for record in self._session.recorded for known in record.members if known.name == name]
-        if recorded and recorded[-1].peer_urls:
-            problem.suggest(f"{self._output.retry_command} --peer-url={quote(recorded[-1].peer_urls[0])}")
-        return problem
+    def _require_route_to_peers(self, host: MemberHost) -> None:
+        """Refuse a member that a firewall separates from all healthy ones: it would never get their data."""
+        if self.old.is_healthy or not can_test_connections(host):
+            return
+        peers = [known_member(other) for other in self.others if other.is_healthy]
+        hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
+        refuse_isolated(host, hosts)

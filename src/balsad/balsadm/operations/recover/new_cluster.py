@@ -136,6 +136,9 @@ class ClusterPlan:
     relocation: Relocation = field(default_factory=Relocation)
     """What the hosts need to serve at the addresses of --members."""
 
+    def host_of(self, name: str) -> MemberHost:
+        return next(host for host in self.hosts if host.name == name)
+
     @property
     def mark(self) -> SnapshotMark:
         """Without `source_mark`, `revision` is the file's plus whole billions, which leaves a lower bound."""

@@ -11,7 +11,7 @@ import os
 import shutil
 import tarfile
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -26,6 +26,7 @@ from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
@@ -75,11 +76,16 @@ def cluster_series(view: View) -> str:
     return series_name(series) if series > (3, 0) else ""
 
 
-def series_on_host(host: MemberHost) -> str:
-    """The cluster version in a member's data; empty if that is missing or damaged, which must not prevent a repair."""
-    with suppress(Problem):
-        return read_db(host, cluster_series) or ""
-    return ""
+def known_series(hosts: Sequence[MemberHost]) -> list[str]:
+    """Return the cluster versions in the members' data. Missing or damaged data adds none."""
+
+    def read(host: MemberHost) -> str | None:
+        try:
+            return read_db(host, cluster_series)
+        except Problem:  # Damaged data is a reason for a rebuild, and must not prevent it.
+            return None
+
+    return [series for series in on_all(hosts, read) if series]
 
 
 def revision_of(path: str) -> int:

@@ -13,25 +13,20 @@ that does not respond yet would take the quorum from a cluster of one.
 from __future__ import annotations
 
 import os
-import re
 import shlex
-from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.backup.member_snapshot import save_snapshot
-from balsad.balsadm.base.addresses import address_of
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
-from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.data_gate import Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
@@ -40,37 +35,15 @@ from balsad.balsadm.operations.engine.joining import await_data, free_replayed_h
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
-from balsad.balsadm.survey.member_search.member_hosts import select_member
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 
 BACKUP: Final = "before.db"
+NOT_LISTED: Final = 0
+"""`MemberPlan.old_id` of a member that the cluster does not list, so that none is removed."""
 _SEED: Final = "seed.db"
 """See `MemberPlan.has_own_seed`."""
-
-
-def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
-    """The selected member and all others. Raises Problem where it cannot be replaced safely."""
-    is_new = peer_url and all(name not in (other.member.name, f"{other.member.ID:x}") for other in seen)
-    member = MemberStatus(Member(name=name), error="-") if is_new else select_member(seen, name)
-    others = [other for other in seen if other is not member]
-    # One that was added at this address and never started is taken for the member.
-    rest = [other for other in others if other.member.name or peer_url not in other.member.peerURLs]
-    for other in rest:
-        # The repair would stop that member's etcd and mistake it for the new member.
-        if address_of(peer_url) in (address_of(url) for url in other.member.peerURLs):
-            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=other.name)
-    gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
-    gate.refuse_finalizing(seen, others, member.name)
-    silent = [other for other in rest if not is_in_quorum(other) and not other.member.isLearner]
-    if silent and (old := next((other for other in others if _adds_only_if_all_respond(other)), None)):
-        facts = {"version": _version(old), "other": silent[0].name, "other_id": f"{silent[0].member.ID:x}"}
-        facts["command"] = command_line(
-            "balsadm", "recover", "member", silent[0].name, "--peer-url", silent[0].member.peerURLs[0]
-        )
-        raise Problem("second-member-silent", code=REFUSED, name=member.name, url=silent[0].member.peerURLs[0], **facts)
-    return member, others
 
 
 def reinstall_commands(plan: MemberPlan) -> list[str]:
@@ -81,16 +54,6 @@ def reinstall_commands(plan: MemberPlan) -> list[str]:
     address = hostname_of(plan.peer_urls[0])
     add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
     return [command_line("balsadm", "member", "remove", plan.member), add] if plan.old_id else [add]
-
-
-def _version(seen: MemberStatus) -> str:
-    return "" if seen.status is None else seen.status.version
-
-
-def _adds_only_if_all_respond(seen: MemberStatus) -> bool:
-    """Source: etcd mayAddMember, which is content with a majority from 3.5.30 and 3.6.11 on."""
-    version = tuple(map(int, re.findall(r"\d+", _version(seen))))
-    return () < version < (3, 5, 30) or (3, 6) <= version < (3, 6, 11)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

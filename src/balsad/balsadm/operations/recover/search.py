@@ -1,110 +1,54 @@
-"""Search for the newest intact data of a cluster that no longer serves.
+"""Looks for newer data at the addresses that the members had before they were moved. Changes nothing.
 
-It covers the host of each member, and every address at which a member was before. Nothing is changed. Where the newest
-data is not at the member's own place, both places are named, and nothing is done.
+If an old host has returned and has run on, the newest data is not at the member's own place. balsadm does not guess
+which of the two is meant: it names both, and refuses.
 """
 
 from __future__ import annotations
 
-import os
-import shutil
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
-from pathlib import Path
+from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.cluster.member_records import Membership, former_addresses, newest
-from balsad.balsadm.hosts import placement
-from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, former_addresses, newest
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.recover.new_data import storage_version
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, Survivor, choose, db_of, survey
-
-HostSettings = Callable[[str], Mapping[str, str]]
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 
 
-@dataclass(frozen=True, slots=True)
-class HostSearch:
-    """Inspects data dirs. `directory` gets copies, and `settings` are the cluster file's settings for a member's
-    host.
+def refuse_newer_elsewhere(chosen: DataPosition, hosts: Sequence[MemberHost], known: Sequence[Membership]) -> None:
+    """Raise Problem if a former place of a member has a longer log than `chosen`, the best one on `hosts`.
+
+    `known` are all member lists that the cluster has had.
     """
+    current_places = {(host.ssh, host.data_dir) for host in hosts}
+    former_hosts = []
+    for found in on_all(_former_members(known, f"{chosen.cluster_id:x}"), _find_data):
+        former_hosts += [host for host in found if (host.ssh, host.data_dir) not in current_places]
 
-    directory: str
-    stamp: str
-    settings: HostSettings
-    data_versions: dict[str, str] = field(default_factory=dict)
-    """By member: the storage version of the data that was found intact."""
-    tails: dict[str, int] = field(default_factory=dict)
-    """For the member whose data `directory` has, as COPY and SNAPSHOT: the entries above its commit index."""
-
-    def damage_of(self, work: HostWork) -> str:
-        """Why a member's data cannot be the source of a cluster; empty if it can. Raises Problem."""
-        copy, scratch, path = (os.path.join(self.directory, name) for name in (COPY, "work", SNAPSHOT))
-        before = placement.fingerprint(work.host)
-        self.tails.clear()
-        try:
-            work.fetch_data_dir(copy)
-            # A copy of files that change may mix two states, without any damage that shows.
-            is_consistent = placement.fingerprint(work.host) == before
-            tail = db_of(copy, scratch, path)
-            self.data_versions[work.name] = storage_version(path)
-            if is_consistent:
-                self.tails[work.name] = tail
-        except Problem as problem:
-            if problem.id != "does-not-restore":
-                raise
-            return str(problem.facts["reason"]).replace(f"{copy}/", "")
-        finally:
-            if not self.tails:
-                shutil.rmtree(copy, ignore_errors=True)
-                Path(path).unlink(missing_ok=True)
-        return ""
-
-    def refuse_newer_elsewhere(
-        self, chosen: Survivor, hosts: Sequence[MemberHost], known: Sequence[Membership]
-    ) -> None:
-        """Raises Problem if a place where a member was before has a longer log than the best of `hosts`."""
-        taken = {(host.ssh, host.data_dir) for host in hosts}
-        current = newest(known, f"{chosen.cluster_id:x}")
-        members = () if current is None else current.members
-        places = [(member.name, url) for member in members for url in former_addresses(known, member)]
-        # The cluster file describes the member's current host.
-        hosts_by_place = on_all(places, lambda place: _data_at(*place, {}))
-        works = [
-            HostWork(former, self.stamp)
-            for former_hosts in hosts_by_place
-            for former in former_hosts
-            if (former.ssh, former.data_dir) not in taken
-        ]
-        for log, work in zip(survey(works, self.directory), works, strict=True):
-            if log.reason or log.cluster_id != chosen.cluster_id:
-                continue
-            if (log.term, log.index) > (chosen.term, chosen.index):
-                other = next((host for host in hosts if host.name == chosen.name), hosts[0])
-                facts = {"member": work.name, "place": work.place, "path": work.host.data_dir}
-                facts |= {"other": chosen.name, "other_place": other.place, "other_path": other.data_dir}
-                raise Problem("two-places", code=REFUSED, **facts)
+    for former, log in zip(former_hosts, read_positions(former_hosts), strict=True):
+        if log.has_log and log.cluster_id == chosen.cluster_id and log.end > chosen.end:
+            current = next(host for host in hosts if host.name == chosen.name)
+            facts = {"member": former.name, "place": former.place, "path": former.data_dir}
+            facts |= {"other": current.name, "other_place": current.place, "other_path": current.data_dir}
+            raise Problem("two-places", code=REFUSED, **facts)
 
 
-def _data_at(name: str, url: str, settings: Mapping[str, str]) -> list[MemberHost]:
-    """Every place with data on a host that can be asked."""
-    try:
-        return find_any_data(name, [url] if url else [], settings)
-    except Problem:
+def _former_members(known: Sequence[Membership], cluster_id: str) -> list[KnownMember]:
+    """Return each current member once for each peer URL that it had earlier."""
+    current = newest(known, cluster_id)
+    if current is None:
         return []
+    former = []
+    for member in current.members:
+        for url in former_addresses(known, member):
+            former.append(KnownMember(name=member.name, peer_urls=(url,)))
+    return former
 
 
-def newest_log(
-    search: HostSearch,
-    hosts: Sequence[MemberHost],
-    *,
-    wanted: str = "",
-    cluster_id: str = "",
-    or_ask: ClusterClient | None = None,
-) -> tuple[Survivor, list[Survivor]]:
-    """The log that is taken, and those of all members. Raises Problem."""
-    survivors = survey([HostWork(host, search.stamp) for host in hosts], search.directory, or_ask)
-    return choose(survivors, wanted, cluster_id), survivors
+def _find_data(former: KnownMember) -> list[MemberHost]:
+    """Return the data dirs at a former address. The cluster file's settings describe only the current host."""
+    try:
+        return find_any_data(former.name, former.peer_urls, settings={})
+    except Problem:  # A former host is usually gone, which must not prevent the repair.
+        return []

@@ -1,125 +1,159 @@
-"""Checks and reports the survivor whose data a new cluster gets."""
+"""Verifies and reports the survivor whose data a new cluster gets.
+
+The best log can belong to a damaged db file. So the member's files are copied and restored on this machine. A copy of
+a running member's files may be inconsistent without any damage; a valid snapshot from its API then counts instead.
+"""
 
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.verifier import verify_source
+from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.new_data import storage_version
-from balsad.balsadm.operations.recover.search import HostSearch
-from balsad.balsadm.operations.recover.survivors import Survivor
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, db_of
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.client.messages import Member
 from balsad.errors import RequestError
 
 _BACKUP: Final = "before.db"
 
 
-def verified_survivor(
-    wanted: str,
-    cluster: ClusterClient,
-    search: HostSearch,
-    known: Membership,
-    hosts: Sequence[MemberHost],
-    best: Survivor,
-    survivors: Sequence[Survivor],
-) -> tuple[Survivor, list[Survivor]]:
-    """The first member with the best log whose data is complete, and all logs with the damage that was found.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class VerifiedSource:
+    """A member whose data restores."""
 
-    Raises Problem if there is none: a shorter log may lack acknowledged writes, so the user must name it.
-    """
-    equals = [
-        survivor
-        for survivor in survivors
-        if (survivor.cluster_id, survivor.term, survivor.index) == (best.cluster_id, best.term, best.index)
-        and wanted in ("", survivor.name)
-    ]
-    damage: dict[str, str] = {}
-    for survivor in equals:
-        work = next(HostWork(host, search.stamp) for host in hosts if host.name == survivor.name)
-        if survivor.is_reported and _has_intact_snapshot(cluster, survivor, known, search):
-            return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
-        reason = search.damage_of(work)
-        if not reason or _has_intact_snapshot(cluster, survivor, known, search):
-            return survivor, [replace(log, reason=damage.get(log.name, log.reason)) for log in survivors]
-        damage[survivor.name] = reason
-    raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
+    log: DataPosition
+    data_version: str
+    """The oldest release that opens its data."""
+    uncommitted: int | None = None
+    """The entries above its commit index, if its data is beside the journal as COPY and SNAPSHOT; otherwise None."""
+    all_logs: Sequence[DataPosition] = ()
+    damage: Mapping[str, str] = field(default_factory=dict)
+    """By name: why members with an equally good log were rejected."""
+
+    @property
+    def intact_logs(self) -> list[DataPosition]:
+        return [log for log in self.all_logs if log.has_log and log.name not in self.damage]
 
 
-def _has_intact_snapshot(cluster: ClusterClient, log: Survivor, known: Membership, search: HostSearch) -> bool:
-    """Whether a member runs and sends a valid snapshot. A copy of its files is inconsistent while it writes."""
-    urls = [url for member in known.members if member.name == log.name for url in member.client_urls]
-    for url in urls:
-        with (
-            tempfile.TemporaryDirectory(dir=search.directory) as scratch,
-            suppress(RequestError),
-            ignored("does-not-restore"),
-        ):
-            status = cluster.at(url, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
-            if status.header.cluster_id == log.cluster_id:
-                path = os.path.join(scratch, "db")
-                save_snapshot(cluster, MemberStatus(Member(name=log.name), endpoint=url, status=status), path)
-                verify_source(path, log.name)
-                search.data_versions[log.name] = storage_version(path)
-                if log.is_reported:  # its files are unchecked, and may not outlast the stop
-                    os.replace(path, os.path.join(search.directory, _BACKUP))
-                return True
-    return False
+class _DamagedError(Exception):
+    """A member's files do not restore. Its text says why."""
 
 
-def show_logs(
-    session: ClusterSession, output: Output, wanted: str, survivors: Sequence[Survivor], chosen: Survivor
-) -> list[str]:
-    """Print the end of each survivor's log; returns the names of all that are of the chosen cluster. Raises Problem."""
-    config, recorded = session.connection.cluster, session.recorded_id
-    output.say("rebuild.survivors")
-    output.table(
-        ("member", "cluster", "log", "written", "state"),
-        [_row(output, survivor, chosen) for survivor in survivors],
-        header=True,
-    )
+@dataclass(frozen=True, slots=True)
+class SourceVerifier:
+    """All methods raise Problem."""
+
+    cluster: ClusterClient
+    journal: Journal
+    known: Membership
+    hosts: Sequence[MemberHost]
+
+    def first_intact(self, logs: Sequence[DataPosition], best: DataPosition, wanted: str) -> VerifiedSource:
+        """Return the first member whose log equals `best` and whose data restores. `wanted` allows only that member.
+
+        A shorter log may lack acknowledged writes, so it is never a fallback: the operator must name it.
+        """
+        equals = [log for log in logs if log.cluster_id == best.cluster_id and log.end == best.end]
+        candidates = [best] if wanted else equals
+        damage: dict[str, str] = {}
+        for log in candidates:
+            try:
+                return replace(self._verify(log), all_logs=logs, damage=damage)
+            except _DamagedError as error:
+                damage[log.name] = str(error)
+        raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
+
+    def _verify(self, log: DataPosition) -> VerifiedSource:
+        """Verify a member by its files or by its snapshot. Raises _DamagedError."""
+        # Opening the files of a running pod needs a confirmation, so its snapshot is tried first.
+        if log.is_reported and (source := self._verify_snapshot(log)):
+            return source
+        try:
+            return self._verify_files(log)
+        except _DamagedError:
+            if source := self._verify_snapshot(log):
+                return source
+            raise
+
+    def _verify_files(self, log: DataPosition) -> VerifiedSource:
+        """Copy the member's files, and apply their whole log. The result is kept only if they have not changed."""
+        host = next(host for host in self.hosts if host.name == log.name)
+        copy, db = self.journal.path(COPY), self.journal.path(SNAPSHOT)
+        before = placement.fingerprint(host)
+        try:
+            HostWork(host, self.journal.stamp).fetch_data_dir(copy)
+            is_unchanged = placement.fingerprint(host) == before
+            uncommitted = db_of(copy, self.journal.path("work"), db)
+        except Problem as problem:
+            self._discard_copy()
+            if problem.id != "does-not-restore":
+                raise
+            raise _DamagedError(str(problem.facts["reason"]).replace(f"{copy}/", "")) from problem
+
+        source = VerifiedSource(log=log, data_version=storage_version(db))
+        if is_unchanged:
+            return replace(source, uncommitted=uncommitted)
+        self._discard_copy()  # it may mix two states, without any damage that shows
+        return source
+
+    def _discard_copy(self) -> None:
+        shutil.rmtree(self.journal.path(COPY), ignore_errors=True)
+        self.journal.discard(SNAPSHOT)
+
+    def _verify_snapshot(self, log: DataPosition) -> VerifiedSource | None:
+        """Download and verify the member's snapshot. Returns None if it does not run, or sends no valid one."""
+        member = next(member for member in self.known.members if member.name == log.name)
+        for url in member.client_urls:
+            with suppress(RequestError), ignored("does-not-restore"):
+                status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
+                if status.header.cluster_id == log.cluster_id:
+                    return self._download(log, MemberStatus(Member(name=log.name), endpoint=url, status=status))
+        return None
+
+    def _download(self, log: DataPosition, member: MemberStatus) -> VerifiedSource:
+        with tempfile.TemporaryDirectory(dir=self.journal.directory) as scratch:
+            path = os.path.join(scratch, "db")
+            save_snapshot(self.cluster, member, path)
+            verify_source(path, log.name)
+            source = VerifiedSource(log=log, data_version=storage_version(path))
+            if log.is_reported:  # its files are unchecked, and may not outlast the stop
+                os.replace(path, self.journal.path(_BACKUP))
+        return source
+
+
+def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:
+    """Add the end of each member's log to the JSON result, and optionally print them."""
     output.result["survivors"] = [
-        {
-            "name": survivor.name,
-            "cluster_id": f"{survivor.cluster_id:x}",
-            "term": survivor.term,
-            "index": survivor.index,
-        }
-        for survivor in survivors
-        if not survivor.reason
+        {"name": log.name, "cluster_id": f"{log.cluster_id:x}", "term": log.term, "index": log.index}
+        for log in source.intact_logs
     ]
-    if config is not None and recorded and not wanted and f"{chosen.cluster_id:x}" != recorded:
-        facts = {"name": config.name, "noted": recorded, "found": f"{chosen.cluster_id:x}"}
-        raise Problem("other-cluster", code=REFUSED, path=config.path, **facts)
-    output.say("rebuild.kept", member=chosen.name)
-    own = [survivor for survivor in survivors if not survivor.reason and survivor.cluster_id == chosen.cluster_id]
-    own = [survivor for survivor in own if not survivor.db_reason]
-    # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
-    return [survivor.name for survivor in own if survivor.term > 1 or survivor.term == chosen.term]
+    if shows_table:
+        output.say("rebuild.survivors")
+        rows = [_table_row(output, log, source) for log in source.all_logs]
+        output.table(("member", "cluster", "log", "written", "state"), rows, header=True)
 
 
-def _row(output: Output, survivor: Survivor, chosen: Survivor) -> tuple[str, ...]:
-    if survivor.reason:
-        return survivor.name, "-", "-", "-", output.text("rebuild.unreadable", reason=survivor.reason)
-    state = output.text("rebuild.taken") if survivor is chosen else ""
-    return (
-        survivor.name,
-        f"{survivor.cluster_id:x}",
-        f"{survivor.term}:{survivor.index}",
-        format_local_time(survivor.written) if survivor.written else "-",
-        state,
-    )
+def _table_row(output: Output, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:
+    if reason := source.damage.get(log.name, log.reason):
+        return log.name, "-", "-", "-", output.text("rebuild.unreadable", reason=reason)
+    written = format_local_time(log.written) if log.written else "-"
+    state = output.text("rebuild.taken") if log.name == source.log.name else ""
+    return log.name, f"{log.cluster_id:x}", f"{log.term}:{log.index}", written, state

@@ -6,7 +6,6 @@ whereas `etcd --force-new-cluster` would truncate it.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import closing
 from typing import Final, TypeAlias
@@ -16,7 +15,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.machine import FilesInUse
-from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.histories import has_same_history, newest_log
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
@@ -29,49 +28,46 @@ SNAPSHOT: Final = "source.db"
 """Beside the journal: the copy of a survivor's data dir, and the db file with its log applied."""
 
 
+class NoSurvivor(Problem):
+    """No member that could be the source has a readable log."""
+
+
 def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | None = None) -> list[Survivor]:
-    """The end of each member's log, whether it runs or not. Raises Problem."""
+    """Read the end of each member's log, whether it runs or not. Raises Problem."""
     return read_positions([work.host for work in hosts], directory, or_ask=or_ask)
 
 
 def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = "") -> Survivor:
-    """The requested member, or else the one whose log is most advanced. Raises Problem.
+    """Return the member named `wanted`, or else the one with the newest log, preferably of the cluster `cluster_id`.
 
-    Only logs of one cluster can be compared: of the one with this id, else of the one that most belong to.
+    Raises Problem if it has no readable log, or if the logs of its cluster contradict each other.
     """
-    readable = [survivor for survivor in survivors if survivor.has_log]
-    if wanted:
-        named = [survivor for survivor in survivors if survivor.name == wanted]
-        if not named:
-            known = ", ".join(survivor.name for survivor in survivors)
-            raise Problem("no-such-member", code=USAGE, name=wanted, known=known)
-        readable = [survivor for survivor in named if survivor.has_log]
+    candidates = [survivor for survivor in survivors if not wanted or survivor.name == wanted]
+    if wanted and not candidates:
+        raise Problem(
+            "no-such-member", code=USAGE, name=wanted, known=", ".join(survivor.name for survivor in survivors)
+        )
+    readable = [survivor for survivor in candidates if survivor.has_log]
     if not readable:
-        for survivor in survivors:
-            if survivor.is_reported and wanted in ("", survivor.name):
-                raise FilesInUse(survivor.in_use_on, survivor.name)
-        reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in survivors if not survivor.has_log)
-        problem = Problem("no-survivor", code=REFUSED, reason=reasons)
-        if not any(survivor.fingerprint or survivor.is_reported for survivor in survivors):  # nothing to salvage
-            problem.suggest("balsadm restore latest")
-        raise problem
-    sizes = Counter(survivor.cluster_id for survivor in readable)
-    # Raft's own rule: the last entry's term, then its index.
-    newest = max(
-        readable,
-        key=lambda survivor: (
-            f"{survivor.cluster_id:x}" == cluster_id,
-            sizes[survivor.cluster_id],
-            survivor.term,
-            survivor.index,
-        ),
-    )
+        raise _unreadable(candidates)
+
+    newest = newest_log(readable, cluster_id)
     for survivor in readable:
+        # A member that has restarted empty keeps the cluster ID, and its log may be the longer one.
         if survivor.cluster_id == newest.cluster_id and not has_same_history(newest, survivor):
             facts = {"member": newest.name, "log": f"{newest.term}:{newest.index}"}
             facts |= {"other": survivor.name, "other_log": f"{survivor.term}:{survivor.index}"}
             raise Problem("two-histories", code=REFUSED, **facts)
     return newest
+
+
+def _unreadable(candidates: Sequence[Survivor]) -> Problem:
+    """Return the refusal for members without a readable log. For a running pod, the caller can open its files."""
+    for survivor in candidates:
+        if survivor.is_reported:
+            return FilesInUse(survivor.in_use_on, survivor.name)
+    reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in candidates)
+    return NoSurvivor("no-survivor", code=REFUSED, reason=reasons)
 
 
 def db_of(data_dir: str, scratch: str, path: str) -> int:
@@ -83,13 +79,12 @@ def db_of(data_dir: str, scratch: str, path: str) -> int:
 
 
 def commit_whole_log(disk: Disk, wal_dir: str) -> int:
-    """The commit index in the log decides what a start applies: move it to the last entry.
-
-    Returns by how much it moved.
-    """
-    start = (valid_snapshot_entries(disk, wal_dir) or [WalSnapshot()])[-1]
+    """Move a log's commit index to its last entry, so that a start applies them all. Returns by how much it moved."""
+    snapshots = valid_snapshot_entries(disk, wal_dir)
+    start = snapshots[-1] if snapshots else WalSnapshot()
     wal, replay = Wal.open_and_read(disk, wal_dir, WalSnapshot(start.index, start.term), WalOptions(sync=INLINE))
     with closing(wal):
-        last, hard = replay.entries[-1].index if replay.entries else start.index, replay.hard_state
+        last = replay.entries[-1].index if replay.entries else start.index
+        hard = replay.hard_state
         wal.save(HardState(hard.term, hard.vote, last), [])
     return last - hard.commit

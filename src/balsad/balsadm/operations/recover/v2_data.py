@@ -13,7 +13,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
-from balsad.balsadm.operations.recover.new_data import series_on_host
+from balsad.balsadm.operations.recover.new_data import known_series
 from balsad.balsadm.survey.member_files.histories import has_same_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
@@ -31,7 +31,7 @@ def supports_v2(version: str) -> bool:
 def carried_over(data_dir: str, hosts: Sequence[MemberHost]) -> tuple[V2State, bool]:
     """What members on these hosts get of a local data dir, and whether that has more. Raises Problem, OSError."""
     state = read_v2(data_dir)
-    if state.saved and not all(map(supports_v2, on_all(hosts, series_on_host))):
+    if state.saved and not all(map(supports_v2, known_series(hosts))):
         return V2State(), True
     files = replace(hosts[0], ssh="", data_dir=data_dir, wal_dir="")
     return state, not state.is_complete and may_have_v2_keys(files)

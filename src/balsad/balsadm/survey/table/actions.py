@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
-from dataclasses import dataclass
-from typing import ClassVar, TypeAlias
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from typing import ClassVar, Self, TypeAlias
 
+from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.shell import command_line
 
 
@@ -16,7 +17,7 @@ def option(name: str, *values: str) -> tuple[str, ...]:
 
 @dataclass(frozen=True)
 class StartMembers:
-    """Those that hang are restarted."""
+    """Start these members. Those that hang are restarted."""
 
     members: tuple[str, ...]
 
@@ -26,20 +27,52 @@ class KeepCurrent:
     """Record that the operator does not want the writes that only files and backups have."""
 
 
-class Operate(ABC):
-    """An action that a balsadm command plans and carries out."""
+Options: TypeAlias = dict[str, str | tuple[str, ...] | bool]
+"""The values of a command's flags, by name. An empty or false value stands for a flag that is not given."""
 
+
+@dataclass(frozen=True)
+class Operate:
+    """An action that is planned, confirmed and journaled. A subcommand builds the same value from its flags."""
+
+    command: ClassVar[str]
+    """The name of that subcommand."""
     needs_root: ClassVar[bool] = False
     """Whether it needs etcd's user root, if authentication is enabled."""
 
     @property
-    @abstractmethod
+    def operands(self) -> tuple[str, ...]:
+        return ()
+
+    @property
+    def options(self) -> Options:
+        return {}
+
+    @property
     def arguments(self) -> tuple[str, ...]:
         """The words after `balsadm`."""
+        words = [*self.command.split(), *self.operands]
+        for name, value in self.options.items():
+            if isinstance(value, tuple):
+                words += option(name, *value)
+            elif isinstance(value, str):
+                words += option(name, value)
+            elif value:
+                words.append(f"--{name}")
+        return tuple(words)
 
     @property
     def line(self) -> str:
         return command_line("balsadm", *self.arguments)
+
+    def as_result(self) -> dict[str, object]:
+        """Return its form in JSON output."""
+        return {"kind": self.command, **asdict(self)}
+
+    @classmethod
+    def of_result(cls, fields: Mapping[str, object]) -> Self | None:
+        """Read the JSON form of an action; None if that is of another kind."""
+        return of_plain(cls, fields) if fields.get("kind") == cls.command else None
 
 
 RecoveryAction: TypeAlias = StartMembers | KeepCurrent | Operate
@@ -47,135 +80,188 @@ RecoveryAction: TypeAlias = StartMembers | KeepCurrent | Operate
 
 @dataclass(frozen=True)
 class Resume(Operate):
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "resume")
+    """Run the remaining steps of the interrupted operation."""
+
+    command = "recover resume"
 
 
 @dataclass(frozen=True)
 class Abandon(Operate):
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "abandon")
+    """Give up the interrupted operation."""
+
+    command = "recover abandon"
 
 
 @dataclass(frozen=True)
 class RenewCertificates(Operate):
+    """Reissue the members' certificates."""
+
+    command = "certs renew"
     includes_ca: bool = False
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("certs", "renew", "--ca") if self.includes_ca else ("certs", "renew")
+    def options(self) -> Options:
+        return {"ca": self.includes_ca}
 
 
 @dataclass(frozen=True)
 class UnsetForce(Operate):
+    """Restart a member without the setting force-new-cluster."""
+
+    command = "restart"
     member: str
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("restart", self.member, "--unset", "force-new-cluster")
+    def operands(self) -> tuple[str, ...]:
+        return (self.member,)
+
+    @property
+    def options(self) -> Options:
+        return {"unset": ("force-new-cluster",)}
 
 
 @dataclass(frozen=True)
 class RecoverSpace(Operate):
+    """Compact and defragment. `keep` is the history to retain: a duration, or "all"."""
+
+    command = "recover space"
     needs_root = True
     keep: str = ""
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "space", *option("keep", self.keep))
+    def options(self) -> Options:
+        return {"keep": self.keep}
 
 
 @dataclass(frozen=True)
 class RecoverMember(Operate):
-    """`peer_url` is for a member that the cluster does not list by this name."""
+    """Replace a member's data with the leader's. `peer_url` is for one that the cluster does not list by this name."""
 
+    command = "recover member"
     needs_root = True
     member: str
     peer_url: str = ""
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "member", self.member, *option("peer-url", self.peer_url))
+    def operands(self) -> tuple[str, ...]:
+        return (self.member,)
+
+    @property
+    def options(self) -> Options:
+        return {"peer-url": self.peer_url}
 
 
 @dataclass(frozen=True)
 class RemoveLost(Operate):
+    """Remove a member without contacting its host."""
+
+    command = "member remove"
     needs_root = True
     member: str
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("member", "remove", self.member, "--gone")
+    def operands(self) -> tuple[str, ...]:
+        return (self.member,)
+
+    @property
+    def options(self) -> Options:
+        return {"gone": True}
 
 
 @dataclass(frozen=True)
 class AddOnHost(Operate):
+    """Install a new member on a host."""
+
+    command = "member add"
     needs_root = True
     member: str
     host: str
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("member", "add", self.member, "--host", self.host)
+    def operands(self) -> tuple[str, ...]:
+        return (self.member,)
+
+    @property
+    def options(self) -> Options:
+        return {"host": self.host}
 
 
 @dataclass(frozen=True)
 class MoveToAddress(Operate):
+    """Give a member the new address of its host."""
+
+    command = "member move"
     member: str
     address: str
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("member", "move", self.member, "--to", self.address)
+    def operands(self) -> tuple[str, ...]:
+        return (self.member,)
+
+    @property
+    def options(self) -> Options:
+        return {"to": self.address}
 
 
 @dataclass(frozen=True)
 class Rebuild(Operate):
-    """A new cluster with the data of one source."""
+    """Create a new cluster with the data of one source. Without a `source`, that is the member with the newest log."""
 
+    needs_outage: ClassVar[bool] = False
+    """Whether it is refused while the cluster has a quorum."""
     source: str = ""
     gone: tuple[str, ...] = ()
     members: tuple[str, ...] = ()
-    """As NAME=URL; empty for the present members."""
+    """As NAME=URL, or empty for the present members."""
 
     @property
-    def _hosts(self) -> tuple[str, ...]:
-        return (*option("members", *self.members), *option("gone", *self.gone))
+    def options(self) -> Options:
+        return {"from": self.source, "members": self.members, "gone": self.gone}
 
 
 @dataclass(frozen=True)
 class RecoverQuorum(Rebuild):
+    """Rebuild a cluster that has lost its majority."""
+
+    command = "recover quorum"
+    needs_outage = True
+
     @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "quorum", *self._hosts, *option("from", self.source))
+    def options(self) -> Options:
+        return {"members": self.members, "gone": self.gone, "from": self.source}
 
 
 @dataclass(frozen=True)
 class Reset(Rebuild):
-    """Also while a cluster serves."""
+    """Rebuild a cluster, even one that serves."""
 
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "reset", *option("from", self.source), *self._hosts)
+    command = "recover reset"
 
 
 @dataclass(frozen=True)
 class SalvageData(Rebuild):
-    @property
-    def arguments(self) -> tuple[str, ...]:
-        return ("recover", "data", *option("from", self.source), *self._hosts)
+    """Rebuild from what can be read of a member's damaged files."""
+
+    command = "recover data"
+    needs_outage = True
 
 
 @dataclass(frozen=True)
 class RestoreCopy(Rebuild):
-    """`ssh` is the host that has the path `source`, if it must be fetched first."""
+    """Rebuild from a backup or a file. `ssh` is the host that has the path `source`, if it must be fetched first."""
 
+    command = "restore"
     timeline: str = ""
     ssh: str = ""
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        name = f"{self.ssh}:{self.source}" if self.ssh else self.source
-        return ("restore", name, *option("timeline", self.timeline), *self._hosts)
+    def copy_name(self) -> str:
+        return f"{self.ssh}:{self.source}" if self.ssh else self.source
+
+    @property
+    def operands(self) -> tuple[str, ...]:
+        return (self.copy_name,)
+
+    @property
+    def options(self) -> Options:
+        return {"timeline": self.timeline, "members": self.members, "gone": self.gone}

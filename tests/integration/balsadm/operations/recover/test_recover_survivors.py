@@ -20,7 +20,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.history.verifier import compact_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
-from balsad.balsadm.operations.recover.search import HostSearch, newest_log
+from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, db_of, survey
 from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.balsadm.texts.commands import commands_in
@@ -166,9 +166,8 @@ def test_a_newer_wal_at_the_former_location_of_a_member_is_reported(tmp_path: Pa
         member.put("key", "2")
     ports = {"old": HeldPort(), "new": HeldPort()}
     urls = {name: f"http://127.0.0.1:{port.number}" for name, port in ports.items()}
-    search = HostSearch(str(tmp_path / "work"), "20261218-153100", lambda name: {})
     host = configured_host("m1", [urls["new"]], {"data-dir": str(places["new"])})
-    chosen, _ = newest_log(search, [host])
+    (chosen,) = survey([HostWork(host, "20261218-153100")], str(tmp_path / "work"))
     known = [
         Membership(
             cluster_id=f"{chosen.cluster_id:x}", index=index, members=(KnownMember(name="m1", peer_urls=(url,)),)
@@ -177,7 +176,7 @@ def test_a_newer_wal_at_the_former_location_of_a_member_is_reported(tmp_path: Pa
     ]
 
     with running(tmp_path, "m1", urls["old"], places["old"]), pytest.raises(Problem) as caught:
-        search.refuse_newer_elsewhere(chosen, [host], known)
+        refuse_newer_elsewhere(chosen, [host], known)
 
     for port in ports.values():
         port.release()

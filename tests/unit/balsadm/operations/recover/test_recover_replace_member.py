@@ -11,7 +11,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
-from balsad.balsadm.operations.recover.replace_member import find_member
+from balsad.balsadm.operations.recover.member_selection import find_member
 from balsad.balsadm.survey.member_search.member_hosts import refuse_host_of_another
 from balsad.balsadm.texts.commands import commands_in
 from balsad.client.messages import Member, ResponseHeader, StatusResponse

@@ -1,0 +1,85 @@
+"""Replaces one member's data."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+
+from balsad.balsadm.cluster.cluster_client import connect
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.installed_program import ProgramTooOld
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.operations.engine.gate import is_in_quorum, probe_after_election
+from balsad.balsadm.operations.engine.steps import plan_of
+from balsad.balsadm.operations.recover.member_planner import MemberPlanner
+from balsad.balsadm.operations.recover.replace_member import MemberGoal, MemberPlan, ReplaceMember, reinstall_commands
+from balsad.balsadm.operations.upgrade.records import upgraded_to
+from balsad.balsadm.survey.logs.member_log import diagnose_member
+from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.survey.table.actions import RecoverMember
+
+
+def recover_member(launcher: Launcher, action: RecoverMember) -> None:
+    context, runner = launcher.context, launcher.start()
+    context.session.check_cluster()
+    cluster = connect(context.session)
+    script_dir = context.flags.text("print") and os.path.abspath(context.flags.text("print"))
+    goal = MemberGoal(member=action.member, peer_url=action.peer_url, script_dir=script_dir)
+    probes = _member_probes(launcher)
+
+    def make_plan() -> MemberPlan:
+        members = next(probes)
+        planner = MemberPlanner(context.session, cluster, context.output, action, members)
+        if planner.old.status is None and planner.old.member.ID:
+            refuse_expired_certificates(context, cluster.client, [planner.old])
+            report_hidden(context, members)
+        plan = planner.plan(journal, upgraded_to(context.session.connection.title, planner.old.name), script_dir)
+        if launcher.survey is None:  # otherwise the diagnosis has described the member
+            _report_member(context, planner.old, planner.others, plan.host)
+        return plan
+
+    with runner.prepared() as journal:
+        try:
+            runner.carry_out(cluster, journal, ReplaceMember, make_plan, goal)
+        except ProgramTooOld as problem:
+            raise problem.suggest(*_advise_on_old_program(context, plan_of(MemberPlan, journal))) from None
+
+
+def _member_probes(launcher: Launcher) -> Iterator[Sequence[MemberStatus]]:
+    """Yield the members for each plan: first those of the survey, and then fresh ones for the plan under the lock."""
+    if launcher.survey is not None:
+        yield launcher.survey.members
+    while True:
+        yield probe_after_election(launcher.context.session)
+
+
+def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
+    """Returns the next commands. `upgrade` is no option: it needs the member to be healthy."""
+    commands = reinstall_commands(plan)
+    if commands:
+        both = " && ".join(map(context.session.for_this_cluster, commands))
+        context.output.note("member.reinstall", name=plan.member, command=both)
+    # A member that starts again keeps the rollback of the upgrade possible.
+    is_startable = plan.old_id and plan.host.is_certain and has_data(plan.host) and not supervisor_of(plan.host).pid()
+    return [supervisor_of(plan.host).start_command(), *commands[:1]] if is_startable else commands[:1]
+
+
+def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
+    if not old.member.ID:
+        context.output.say("member.new", name=old.name)
+    elif old.status is None:
+        context.output.say("member.silent", name=old.name, reason=old.error)
+        if host.is_certain and has_data(host) and not supervisor_of(host).pid():
+            if (diagnosis := diagnose_member(host, context.text)).is_fatal:
+                context.output.say("member.exited")
+                diagnosis.say(context.output)
+            else:
+                context.output.say("member.startable", command=supervisor_of(host).start_command())
+    else:
+        context.output.say("member.answers", name=old.name)
+    voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
+    context.output.say("member.others", alive=", ".join(voters))

@@ -1,0 +1,61 @@
+"""Adds, removes or moves a member."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from balsad.balsadm.base.times import parse_duration
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
+from balsad.balsadm.operations.membership.add import AddGoal, AddMember, AddRequest, plan_add
+from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
+from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan_move
+from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
+from balsad.balsadm.survey.table.actions import AddOnHost, MoveToAddress
+
+
+def add_member(launcher: Launcher, action: AddOnHost) -> None:
+    context = launcher.context
+    ssh, address = parse_destination(action.host)
+    request = AddRequest(
+        name=parse_member_name(action.member),
+        ssh=ssh,
+        address=parse_address(context.flags.text("address") or address),
+        ca_keys=_ca_keys(context),
+        timeout_s=parse_duration(context.flags.text("timeout")),
+    )
+    runner, cluster = launcher.start(), _connect(context)
+    with runner.prepared() as journal:
+        plan = partial(plan_add, context.session, context.output, cluster, journal, request)
+        runner.carry_out(cluster, journal, AddMember, plan, AddGoal(name=request.name, address=request.address))
+
+
+def remove_member(launcher: Launcher, name: str, *, is_gone: bool) -> None:
+    context = launcher.context
+    # An interrupted operation cannot finish without a host that is gone.
+    runner, cluster = launcher.start(supersedes=is_gone), _connect(context)
+    with runner.prepared(supersedes=is_gone) as journal:
+        plan = partial(plan_remove, context.session, context.output, name, is_gone=is_gone)
+        if not runner.carry_out(cluster, journal, RemoveMember, plan, RemoveGoal(member=name)):
+            context.output.result["member"] = name
+            context.output.say("membership.already-removed", member=name)
+
+
+def move_member(launcher: Launcher, action: MoveToAddress) -> None:
+    context = launcher.context
+    address, timeout_s = parse_address(action.address), parse_duration(context.flags.text("timeout"))
+    runner, cluster = launcher.start(), _connect(context)
+    with runner.prepared() as journal:
+        plan = partial(plan_move, context.session, context.output, action.member, address, _ca_keys(context), timeout_s)
+        runner.carry_out(cluster, journal, MoveMember, plan, MoveGoal(member=action.member, address=address))
+
+
+def _connect(context: Context) -> ClusterClient:
+    context.session.check_cluster()
+    return connect(context.session)
+
+
+def _ca_keys(context: Context) -> list[KeyFile]:
+    return [parse_key_file(text) for text in context.flags.texts("ca-key")]

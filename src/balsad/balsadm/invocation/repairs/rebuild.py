@@ -1,0 +1,177 @@
+"""Creates a new cluster from a surviving member, a member's damaged files, a backup or a file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from functools import partial
+
+from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
+from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.history.sources import OpenedSource
+from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
+from balsad.balsadm.hosts.survey_cache import surveying_once
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.copy_names import opened_copy
+from balsad.balsadm.invocation.launcher import Launcher, file_access
+from balsad.balsadm.invocation.repairs.damaged_data import salvage_member
+from balsad.balsadm.operations.certs.keys import parse_key_file
+from balsad.balsadm.operations.engine.runner import Runner
+from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, NewCluster
+from balsad.balsadm.operations.recover.new_data import members_and_zombies
+from balsad.balsadm.operations.recover.outage_gate import refuse_serving
+from balsad.balsadm.operations.recover.rebuild import RebuildPlanner
+from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
+from balsad.balsadm.survey.cluster_survey import Depth, survey_members
+from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, RestoreCopy, SalvageData
+from balsad.balsadm.survey.table.case import Case
+from balsad.balsadm.survey.table.member_condition import Answers
+
+
+def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
+    """Returns where the new cluster's data came from."""
+    context, runner = launcher.context, launcher.start()
+    if isinstance(action, RestoreCopy):
+        return restore_cluster(launcher, action)
+
+    cluster = connect(context.session, may_be_down=True)
+    if action.needs_outage:
+        refuse_serving(context.session, cluster)
+    elif not action.source:
+        refuse_different_keys(context, cluster)
+    if isinstance(action, RecoverQuorum) and launcher.survey is None:
+        context.output.say("quorum.lost", name=context.session.connection.label)
+
+    with runner.prepared() as journal:
+        planner = _make_planner(launcher, action, cluster, journal)
+        if isinstance(action, SalvageData):
+            return _run(runner, planner, planner.from_damaged_data)
+        with surveying_once(runner.host_surveys):
+            is_from_member = not action.source or action.source in planner.find_members().names
+        if is_from_member:
+            return _run(runner, planner, planner.from_survivor)
+    return restore_cluster(launcher, action)
+
+
+def restore_cluster(launcher: Launcher, action: Rebuild, when: str = "") -> RestoreOrigin:
+    """Give all members the keys of a backup, a file or a data dir. `when` selects a point in a backup."""
+    try:
+        with opened_copy(launcher.context.sources, _copy_name(action), when) as source:
+            return _restore(launcher, action, source)
+    except Problem as problem:
+        if problem.id == "snapshot-damaged":
+            problem.code = REFUSED  # like every source that does not restore
+        raise
+
+
+def _copy_name(action: Rebuild) -> str:
+    return action.copy_name if isinstance(action, RestoreCopy) else action.source
+
+
+def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> RestoreOrigin:
+    context = launcher.context
+    in_snapshot = members_of_source(context, source.path)
+    try:
+        context.session.check_cluster()
+    except Problem as problem:
+        # If no member responds, that may be the reason for the rebuild.
+        if problem.code == REFUSED:
+            if _is_empty_successor(context, in_snapshot):
+                context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
+            elif launcher.survey is None:  # otherwise `recover` has shown both, and the operator has chosen
+                raise
+    runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)
+    with runner.prepared() as journal:
+        planner = _make_planner(launcher, action, cluster, journal, source)
+        return _run(runner, planner, partial(planner.from_snapshot, source.path, source.description, in_snapshot))
+
+
+def _run(runner: Runner, planner: RebuildPlanner, choose_source: Callable[[], ClusterPlan]) -> RestoreOrigin:
+    request = planner.request
+    goal = RebuildGoal(wanted=tuple(request.only or request.members.names), gone=request.action.gone)
+    runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.plans(choose_source).__next__, goal)
+    return request.origin
+
+
+def _make_planner(
+    launcher: Launcher, action: Rebuild, cluster: ClusterClient, journal: Journal, source: OpenedSource | None = None
+) -> RebuildPlanner:
+    context = launcher.context
+    origin = origin_of(context, source)
+    request = RebuildRequest(
+        action=action,
+        only=context.flags.texts("only"),
+        origin=origin,
+        ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
+        export="" if source is None else _export_command(context, action, origin),
+        is_diagnosed=launcher.survey is not None,
+    )
+    return RebuildPlanner(
+        session=context.session,
+        output=context.output,
+        cluster=cluster,
+        journal=journal,
+        request=request,
+        access=file_access(context),
+        check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
+        salvage=lambda host: salvage_member(context, host, journal),
+        is_start_enough=partial(_is_start_enough, context, frozenset(action.gone)),
+    )
+
+
+def _is_start_enough(context: Context, gone: frozenset[str]) -> bool:
+    """Ask the table of situations. A survey changes the endpoints of its session, so it gets one of its own."""
+    with closing(SilentContext(context)) as silent:
+        try:
+            facts = survey_members(silent, Depth(uses_ssh=True, is_thorough=True, skipped=gone)).facts
+        except Problem:  # The answer only adds a hint to a plan that the operator has asked for.
+            return False
+    return Case(facts, Answers(gone=gone)).can_serve
+
+
+def _export_command(context: Context, action: Rebuild, origin: RestoreOrigin) -> str:
+    """Return the command that writes the source as a snapshot file."""
+    point = [_copy_name(action)]
+    if origin.backup and context.flag("at"):  # a time such as `2h` would mean another point by then
+        point = [origin.backup, f"--at={origin.revision}"]
+    flags = context.given("target", "target-option", "identity", "timeline")
+    return context.session.for_this_cluster(
+        command_line("balsadm", "restore", *point, *flags, "--to-file", SNAPSHOT_PATH)
+    )
+
+
+def origin_of(context: Context, source: OpenedSource | None) -> RestoreOrigin:
+    """Without a source, the cluster is made of a member's data."""
+    point = source.point if source else None
+    return RestoreOrigin(
+        target=context.backups.target().url if context.flag("target") else "",
+        target_options=tuple(context.flags.texts("target-option")) if context.flag("target") else (),
+        backup=point.chain.users_base.name if point else "",
+        revision=point.revision if point else 0,
+        is_member=source is None,
+    )
+
+
+def members_of_source(context: Context, path: str) -> Membership:
+    members, zombies = members_and_zombies(path)
+    for zombie in zombies:
+        context.output.find("zombie-left-out", severity="info", about=zombie.name, member_id=zombie.id)
+    return members
+
+
+def _is_empty_successor(context: Context, known: Membership) -> bool:
+    """Whether a cluster with a new id is the one that was backed up, without its data: the same members, no keys."""
+    try:
+        listed = context.session.call(context.session.client.cluster.members(timeout=context.session.timeout_s)).members
+        keys = context.session.call(
+            context.session.client.kv.get(b"\0", from_key=True, count_only=True, timeout=context.session.timeout_s)
+        ).count
+    except Problem:
+        return False
+    return keys == 0 and {(member.name, tuple(member.peerURLs)) for member in listed} == known.places

@@ -1,0 +1,78 @@
+"""Selects the member that `recover member` replaces, and checks that the others can carry the cluster meanwhile."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+
+from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.survey.member_search.member_hosts import select_member
+from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.client.messages import Member
+
+
+def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
+    """Return the member with this name or ID, and all others. Raises Problem if it cannot be replaced safely.
+
+    With a `peer_url`, the name may be one that the cluster does not list. That member has no ID.
+    """
+    if peer_url and not any(has_name_or_id(listed, name) for listed in seen):
+        member = MemberStatus(Member(name=name), error="-")
+    else:
+        member = select_member(seen, name)
+    others = [other for other in seen if other is not member]
+    # An entry that was added at this peer URL and has never started is the member itself.
+    peers = [other for other in others if not is_nameless_at(other, peer_url)]
+
+    for peer in peers:
+        # The repair would stop that member's etcd and mistake it for the new member.
+        if address_of(peer_url) in map(address_of, peer.member.peerURLs):
+            raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=peer.name)
+    gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
+    gate.refuse_finalizing(seen, others, member.name)
+    _require_addable(member.name, peers)
+    return member, others
+
+
+def has_name_or_id(member: MemberStatus, text: str) -> bool:
+    return text in (member.member.name, f"{member.member.ID:x}")
+
+
+def is_nameless_at(member: MemberStatus, peer_url: str) -> bool:
+    return not member.member.name and peer_url in member.member.peerURLs
+
+
+def _require_addable(name: str, peers: Sequence[MemberStatus]) -> None:
+    """Refuse to remove a member that etcd would not add again, because a second voter is down."""
+    silent = [peer for peer in peers if not gate.is_in_quorum(peer) and not peer.member.isLearner]
+    versions = [peer.status.version for peer in peers if peer.status is not None]
+    strict_versions = [version for version in versions if _adds_only_if_all_respond(version)]
+    if not silent or not strict_versions:
+        return
+    other = silent[0]
+    url = other.member.peerURLs[0]
+    raise Problem(
+        "second-member-silent",
+        code=REFUSED,
+        name=name,
+        url=url,
+        version=strict_versions[0],
+        other=other.name,
+        other_id=f"{other.member.ID:x}",
+        command=RecoverMember(other.name, url).line,
+    )
+
+
+def _adds_only_if_all_respond(version: str) -> bool:
+    """Whether this release adds a member only while all voters are connected.
+
+    Source: etcd mayAddMember, for which a majority is enough from 3.5.30 and 3.6.11 on.
+    """
+    numbers = tuple(map(int, re.findall(r"\d+", version)))
+    if not numbers:
+        return False
+    return numbers < (3, 5, 30) or (3, 6) <= numbers < (3, 6, 11)

@@ -1,0 +1,174 @@
+"""Finds the servers that a rebuild must stop, and their hosts. Changes nothing.
+
+An old member that is overlooked may have the newest data, or keep serving old data beside the new cluster. So each one
+must be reached, unless the operator has declared it lost with --gone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import date
+from functools import cached_property
+
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.hosts.detection import with_defined_members
+from balsad.balsadm.hosts.inspection import inspect_installation
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.certs.expiry import expired_at
+from balsad.balsadm.operations.engine.file_access import FileAccess
+from balsad.balsadm.operations.recover.distribution_procedure import refuse_distribution
+from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member
+from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+
+
+class HostSilent(Problem):
+    """A host does not respond, and the operator has not declared it lost."""
+
+
+@dataclass(kw_only=True)
+class HostFinder:
+    """All methods raise Problem."""
+
+    session: ClusterSession
+    output: Output
+    cluster: ClusterClient
+    request: RebuildRequest
+    roster: Roster = field(default_factory=Roster)
+    """The evidence of the last `detect_members`. It stays empty with --members."""
+
+    # ---- members
+
+    def detect_members(self, fallback: Membership | None, access: FileAccess | None = None) -> Membership:
+        """Return --members; or else the roster, with the other servers that must stop; or else `fallback`.
+
+        With `access`, the operator is asked whether the files of running pods may be opened as evidence.
+        """
+        if self.request.names_members:
+            return self.request.members
+        gone = self.request.action.gone
+        self.roster = take_roster(self.session, self.cluster, gone)
+        if self.roster.in_use and access is not None and access.open_unless_dry_run(self.roster.in_use):
+            self.roster = take_roster(self.session, self.cluster, gone)
+
+        known = self.roster.membership if self.roster.membership.members else fallback
+        if known is None or not known.members:
+            raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
+        self._refuse_gone_that_responds(known)
+        if self.roster.unexamined:
+            _, first_failure = self.roster.unexamined[0]
+            raise self._host_refusal(first_failure, [member.name for member, _ in self.roster.unexamined])
+
+        others = (*self._peers_of_source(), *self.roster.strays, *self.roster.declared_gone)
+        added = {member.name: member for member in others if member.name not in known.names}
+        members = sorted((*known.members, *added.values()), key=lambda member: member.name)
+        return with_defined_members(replace(known, members=tuple(members)))
+
+    def _peers_of_source(self) -> list[KnownMember]:
+        """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""
+        source = self.request.source_member
+        for response in self.roster.responses:
+            if source and _name_of_responder(response, response.members) == source:
+                return [member for member in response.members if member.name]
+        return []
+
+    def _refuse_gone_that_responds(self, known: Membership) -> None:
+        for response in self.roster.responses:
+            name = _name_of_responder(response, known.members)
+            if response.cluster_id == known.cluster_id and name in self.request.action.gone:
+                raise Problem("gone-answers", code=REFUSED, name=name, endpoint=response.source).suggest(
+                    "balsadm doctor"
+                )
+
+    def as_recorded(self, member: KnownMember) -> KnownMember:
+        """Return the recorded member of this name, if there is one. Unlike --members, it has an ID and client URLs."""
+        recorded = self.session.recorded[-1].members if self.session.recorded else ()
+        return next((known for known in recorded if known.name == member.name), member)
+
+    # ---- old members that --members leaves out
+
+    @cached_property
+    def serving_lists(self) -> list[Membership]:
+        """The member lists at the endpoints that had a quorum during the first plan."""
+        return self.cluster.memberships(self.cluster.serving(self.cluster.client.endpoints))
+
+    def unlisted_majority(self, hosts: Sequence[MemberHost]) -> list[KnownMember]:
+        """Return the old voters that are on none of these hosts, if they could form a quorum by themselves."""
+        if not self.request.names_members:
+            return []
+        member_lists = [*self.serving_lists, *self.session.recorded[-1:]]
+        old = newest(listed for listed in member_lists if self.session.recorded_id in ("", listed.cluster_id))
+        if old is None:
+            return []
+        voters = [member for member in old.members if not member.is_learner]
+        stopped_urls = {url for host in hosts for url in (*host.peer_urls, *host.client_urls)}
+        unlisted = [voter for voter in voters if stopped_urls.isdisjoint((*voter.peer_urls, *voter.client_urls))]
+        return unlisted if len(unlisted) >= quorum_of(len(voters)) else []
+
+    # ---- hosts
+
+    def find_hosts(self, members: Sequence[KnownMember]) -> list[MemberHost]:
+        """Return the host of each member. A refusal names all hosts that do not respond, not only the first."""
+
+        def attempt(member: KnownMember) -> MemberHost | HostSilent:
+            try:
+                return self.find_host(member, members)
+            except HostSilent as problem:
+                return problem
+
+        results = on_all(members, attempt)
+        silent = [result for result in results if isinstance(result, HostSilent)]
+        if silent:
+            raise self._host_refusal(silent[0], [str(problem.facts["member"]) for problem in silent])
+        return [result for result in results if isinstance(result, MemberHost)]
+
+    def find_host(self, member: KnownMember, everyone: Sequence[KnownMember]) -> MemberHost:
+        """Return the host of one member of `everyone`, if balsadm may replace its data."""
+        member = replace(member, id=member.id or self.as_recorded(member).id)
+        settings = self.session.connection.host_settings(member.name)
+        installation = inspect_installation(member, settings, has_new_address=self.request.names_members)
+        # With --members, the plan of the relocation checks the certificates.
+        if not self.request.names_members and (expiry := expired_at(installation)) is not None:
+            raise Problem(
+                "certificate-ended", code=REFUSED, name=member.name, date=date.fromtimestamp(expiry).isoformat()
+            )
+        try:
+            if installation.installer.owns_files:
+                self._refuse_distribution(everyone)
+            return installation.require_control(Task.RESTORE)
+        except HostUnreachable as problem:
+            raise self._host_refusal(problem, [member.name]) from problem
+
+    def _refuse_distribution(self, members: Sequence[KnownMember]) -> None:
+        """Refuse the members of k3s or a similar product with that product's own procedure."""
+        response = newest(self.roster.responses, self.session.recorded_id)
+        responding = None if response is None else _name_of_responder(response, members)
+        refuse_distribution(
+            on_all(members, lambda member: inspect_member(self.session, member)),
+            export=self.request.export,
+            chosen=self.request.source_member,
+            responding=responding or "",
+        )
+
+    def _host_refusal(self, failure: Problem, names: Sequence[str]) -> Problem:
+        """Return the refusal for hosts that were not reached. It offers --gone, unless only the login has failed."""
+        if isinstance(failure, HostUnreachable) and not failure.may_be_lost:
+            return failure.as_refusal()
+        listed, retry = ",".join(names), self.output.retry_command
+        problem = HostSilent("host-silent", code=REFUSED, **failure.facts | {"member": listed})
+        return problem.suggest(retry, f"{retry} {command_line(f'--gone={listed}')}")
+
+
+def _name_of_responder(response: Membership, members: Sequence[KnownMember]) -> str | None:
+    """Return the name of the member that has sent this member list; None if it is not among `members`."""
+    return next((member.name for member in members if member.id == response.told_by), None)
