@@ -1,14 +1,21 @@
 """The plans and steps of repairs. Old data is moved aside, never deleted.
 
-replace_member.py  one member: removed, added, and started on a prepared data dir
-member_planner.py  selects that member and its host
-free_space.py      a full database: compact, defragment, clear the alarm
-clean.py           removes the old data that earlier repairs kept
-rebuild.py         plans a new cluster: its members, their hosts, and the source of its data
-rebuild_goal.py    compares the new cluster with its source
-search.py          finds the newest intact data of a cluster that is down
-survivors.py       compares the members' logs
-source_choice.py   checks and reports the chosen survivor
-new_cluster.py     the steps that create the cluster
-new_data.py        data dirs for the members, as archives
+Replacing one member
+    member_selection, member_planner   select the member, and check its host
+    replace_member                     the plan, the goal and the steps
+
+Creating a new cluster
+    rebuild                            the planner
+    rebuild_request, rebuild_hosts     what the operator has asked for; the servers that must stop
+    outage_gate, partitions, search,   refusals: a quorum, a firewall, newer data at a former address,
+    distribution_procedure             or a product with a procedure of its own
+    survivors, source_choice           choose the newest log, and verify that member's data
+    cluster_plan, new_data, v2_data    the plan, and the members' new data
+    succession                         its first revision, and its timeline in the backups
+    new_cluster, kept_source           the steps; what they tell the data gate about the source
+    rebuild_goal                       compares the result with the source
+
+Other repairs
+    free_space, defrag_space           compact and defragment a full database; the disk space for that
+    start_members, move_leader, compaction, clean, snapshot_export
 """

@@ -10,8 +10,10 @@ from balsad.errors import CompactedError
 
 
 def compaction(revision: int) -> Action:
+    """Return the action that drops the history below `revision`."""
+
     def compact(cluster: ClusterClient) -> bool:
-        """Returns False if the history was compacted already."""
+        """Request the compaction. Returns False if the history was compacted already."""
         try:
             cluster.run(cluster.client.kv.compact(revision, timeout=cluster.timeout_s))
         except CompactedError:
@@ -19,8 +21,9 @@ def compaction(revision: int) -> Action:
         return True
 
     def verify(cluster: ClusterClient) -> None:
+        """Expect a second request to be refused. Unlike a read of an old revision, it needs no permission for a key."""
         cluster.run(log_in(cluster.client))
-        if compact(cluster):  # unlike a read of an old revision, this needs no permission for a key
+        if compact(cluster):
             raise Problem("compaction-unobserved", revision=revision)
 
     return Action(do=compact, verify=verify)

@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -23,6 +23,8 @@ from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.storage import schema
 
+NOT_COMPACTED: Final = 0
+"""In place of `compacted_bytes`, if the history is retained."""
 _ROW_BYTES: Final = 33
 """A row's revision, and its header in the page."""
 _PAGE_FILL: Final = 0.8
@@ -31,51 +33,66 @@ _SCAN_ROWS: Final = 1000
 
 
 def compacted_bytes(path: str, shares: Sequence[Share], revision: int) -> int:
-    """An estimate of the size of a db file after a compaction at `revision` and a defragmentation."""
+    """Estimate the size of a db file after a compaction at `revision` and a defragmentation.
+
+    What remains is the latest value of each key, which `shares` has counted, and every row above that revision.
+    """
     size = sum(share.size_left + _ROW_BYTES * len(share.latest) for share in shares)
     with open_buckets(path) as buckets:
         start = (revision + 1).to_bytes(8)
         while rows := buckets.scan(schema.KEY, start, None, _SCAN_ROWS):
             size += sum(len(value) + _ROW_BYTES for _, value in rows)
-            start = rows[-1][0] + b"\0"
+            last_key, _ = rows[-1]
+            start = last_key + b"\0"
     return int(size / _PAGE_FILL)
 
 
 def check_disks(
     session: ClusterSession, output: Output, voters: Sequence[MemberStatus], copy_bytes: int
 ) -> tuple[MemberHost, ...]:
-    """The hosts that could be examined. Raises Problem if one lacks the space. See `require_room` for `copy_bytes`."""
-
-    def examine(voter: MemberStatus) -> tuple[MemberHost, int | None] | None:
-        try:
-            host = inspect_member(session, known_member(voter)).host_with_data()
-            return host, available_bytes(host)
-        except Problem:
-            return None
-
+    """Apply `require_room` to each voter's disk, and return the hosts that could be examined. Raises Problem."""
     with without_prompts():
-        disks = on_all(voters, examine)
+        disks = on_all(voters, lambda voter: _examine_disk(session, voter))
     hosts, unchecked = [], []
     for voter, disk in zip(voters, disks, strict=True):
-        if disk is None or disk[1] is None:
+        if disk is None:
             unchecked.append(voter)
         else:
-            require_room(voter, disk[0], disk[1], copy_bytes)
-            hosts.append(disk[0])
+            require_room(voter, disk.host, disk.free_bytes, copy_bytes)
+            hosts.append(disk.host)
     if unchecked:
         needed = humanize_bytes(max(_needed_bytes(voter, copy_bytes) for voter in unchecked))
         output.say("space.disk-unchecked", members=", ".join(voter.name for voter in unchecked), needed=needed)
     return tuple(hosts)
 
 
+class _Disk(NamedTuple):
+    host: MemberHost
+    free_bytes: int
+
+
+def _examine_disk(session: ClusterSession, voter: MemberStatus) -> _Disk | None:
+    """Measure the free space beside a member's db file. Returns None if its host does not show it."""
+    try:
+        host = inspect_member(session, known_member(voter)).host_with_data()
+        free_bytes = available_bytes(host)
+    except Problem:
+        return None
+    return None if free_bytes is None else _Disk(host, free_bytes)
+
+
 def require_room(voter: MemberStatus, host: MemberHost, free_bytes: int, copy_bytes: int) -> None:
-    """`copy_bytes` is the estimate after a compaction; 0 without one. Raises Problem."""
+    """Raise Problem unless the copy fits. `copy_bytes` is the result of `compacted_bytes`, or NOT_COMPACTED."""
     if free_bytes < (needed := _needed_bytes(voter, copy_bytes)):
         sizes = {"needed": humanize_bytes(needed), "free": humanize_bytes(free_bytes)}
         raise Problem("defrag-space", code=REFUSED, member=voter.name, host=host.place, path=host.data_dir, **sizes)
 
 
 def _needed_bytes(voter: MemberStatus, copy_bytes: int) -> int:
-    """The member's own figure includes the history, and also the pages that its last commit has freed."""
-    in_use = 0 if voter.status is None else voter.status.dbSizeInUse
-    return min(in_use, copy_bytes or in_use) + _MARGIN_BYTES
+    """Return the smaller of the estimates that are available, with a margin."""
+    estimates = []
+    if voter.status is not None:  # too high: it includes the history, and the pages that the last commit has freed
+        estimates.append(voter.status.dbSizeInUse)
+    if copy_bytes != NOT_COMPACTED:
+        estimates.append(copy_bytes)
+    return min(estimates, default=0) + _MARGIN_BYTES

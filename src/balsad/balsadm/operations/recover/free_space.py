@@ -32,7 +32,7 @@ from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
-from balsad.balsadm.operations.recover.defrag_space import require_room
+from balsad.balsadm.operations.recover.defrag_space import NOT_COMPACTED, require_room
 from balsad.balsadm.texts import Note
 from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError, RequestError
@@ -42,7 +42,9 @@ _STILL_S: Final = 5.0
 _WATCHERS_S: Final = 20
 _SLOW_WATCHERS: Final = "etcd_debugging_mvcc_slow_watcher_total"
 _DEFRAGMENTATIONS: Final = "etcd_disk_backend_defrag_duration_seconds_count"
+_UNEVEN_RATIO: Final = 1.25
 _UNEVEN_BYTES: Final = 256 << 10
+"""By this ratio and this margin, the used sizes of members with the same keys may differ."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,15 +61,22 @@ class SpacePlan:
     """Members that do not respond."""
     hosts: tuple[MemberHost, ...] = ()
     """The hosts whose disks can be examined."""
-    copy_bytes: int = 0
-    """The estimated size of a db file afterwards; 0 if the history is retained."""
+    copy_bytes: int = NOT_COMPACTED
+    """The estimated size of a db file after the compaction."""
     size_before: int = 0
     size_after: int = 0
     """Size of the largest db file, before and after defragmenting."""
 
+    @property
+    def compacts(self) -> bool:
+        return self.revision > 0
+
 
 def plan_space(members: Sequence[MemberStatus]) -> SpacePlan:
-    """A plan that retains the history. Only a full cluster cannot wait for its unhealthy members. Raises Problem."""
+    """Plan a defragmentation that retains the history. Raises Problem.
+
+    An unhealthy voter is a reason to refuse, unless the cluster is full and therefore cannot wait for it.
+    """
     voters = [member for member in members if not member.member.isLearner]
     silent = [member for member in voters if not is_in_quorum(member)]
     if silent and not cluster_health(members).has_alarm("NOSPACE"):
@@ -76,7 +85,7 @@ def plan_space(members: Sequence[MemberStatus]) -> SpacePlan:
 
 
 def voters_to_defragment(members: Sequence[MemberStatus], plan: SpacePlan) -> list[MemberStatus]:
-    """Learners refuse the call."""
+    """Return the members that the plan covers. Learners refuse the call."""
     return [member for member in members if member.name not in plan.left_out and not member.member.isLearner]
 
 
@@ -88,7 +97,12 @@ def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
     return source
 
 
+def _largest_db_bytes(members: Sequence[MemberStatus]) -> int:
+    return max((member.status.dbSize for member in members if member.status is not None), default=0)
+
+
 def _unhealthy(member: MemberStatus) -> Problem:
+    """Return the refusal that says why a member must be repaired first."""
     if member.status is not None and not member.is_alive:
         return foreign_member_error(member)
     facts = {"name": member.name, "reason": member.error or str(member.health)}
@@ -106,21 +120,29 @@ class SpaceGoal(Goal[SpacePlan]):
     def require(self, survey: FinalState, plan: SpacePlan | None) -> None:
         assert plan is not None
         for member in survey.members:
-            is_voter = not member.member.isLearner and f"{member.member.ID:x}" in survey.baseline.healthy
-            if not is_voter or member.status is None:
+            was_healthy = f"{member.member.ID:x}" in survey.baseline.healthy
+            if member.member.isLearner or not was_healthy or member.status is None:
                 continue
             if not self.keeps_history and plan.revision > 1:
                 _require_compacted(survey.cluster, member, plan.revision)
-            size, free = member.status.dbSize, member.status.dbSize - member.status.dbSizeInUse
-            # Clients keep writing, so only a file that has not shrunk at all shows a missing defragmentation.
-            if size < survey.baseline.db_bytes.get(member.name, 0):
-                continue
-            # Pages that a compaction has freed count as used until a later commit, so the member's count is asked too.
-            if free > max(size // 2, _UNEVEN_BYTES) or survey.cluster.metrics(member).value(_DEFRAGMENTATIONS) == 0:
-                raise Problem("goal-not-defragmented", member=member.name, size=humanize_bytes(free))
+            _require_defragmented(survey, member)
+
+
+def _require_defragmented(survey: FinalState, member: MemberStatus) -> None:
+    """Require that the db file has shrunk or, since clients keep writing, that it was rewritten and is mostly used."""
+    assert member.status is not None
+    size, size_before = member.status.dbSize, survey.baseline.db_bytes.get(member.name)
+    if size_before is not None and size < size_before:
+        return
+    free = size - member.status.dbSizeInUse
+    is_mostly_free = free > max(size // 2, _UNEVEN_BYTES)
+    # Pages that a compaction has freed count as used until a later commit, so the member's own count is asked too.
+    if is_mostly_free or survey.cluster.metrics(member).value(_DEFRAGMENTATIONS) == 0:
+        raise Problem("goal-not-defragmented", member=member.name, size=humanize_bytes(free))
 
 
 def _require_compacted(cluster: ClusterClient, member: MemberStatus, revision: int) -> None:
+    """Require that the member refuses a read below `revision`."""
     try:
         cluster.at(
             member.endpoint,
@@ -132,14 +154,14 @@ def _require_compacted(cluster: ClusterClient, member: MemberStatus, revision: i
 
 
 class FreeSpace(Operation[SpacePlan]):
-    """The repair; everything is looked up again, except the revision to compact at."""
+    """Compacts at the planned revision, defragments the voters, and clears the alarm."""
 
     KIND = "space"
     PLAN = SpacePlan
     GOAL = SpaceGoal
 
     def implied_goal(self) -> SpaceGoal:
-        return SpaceGoal(keeps_history=not self.plan.revision)
+        return SpaceGoal(keeps_history=not self.plan.compacts)
 
     def intent(self) -> Intent:
         return Intent(clears_alarm="NOSPACE")
@@ -150,9 +172,10 @@ class FreeSpace(Operation[SpacePlan]):
     def steps(self) -> list[Step]:
         plan = self.plan
         last = [Step("defragment", self._defragment), Step("clear-alarm", self._clear_alarm)]
-        if not plan.revision:
+        if not plan.compacts:
             return last
         return [
+            # The planner has saved it. The step shows it in the plan, and checks that the file still exists.
             Step("keep-backup", lambda: None, {"path": plan.backup, "member": plan.source}, saves=plan.backup),
             Step("compact", self._compact, {"revision": plan.revision}),
             *last,
@@ -166,16 +189,20 @@ class FreeSpace(Operation[SpacePlan]):
             "before": humanize_bytes(plan.size_before),
             "after": humanize_bytes(plan.size_after),
         }
-        sentences = [Note("space.done" if plan.revision else "space.defragmented", places)]
+        sentences = [Note("space.done" if plan.compacts else "space.defragmented", places)]
         sentences += [Note("space.then-member", {"member": name, "quoted": quote(name)}) for name in plan.left_out]
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
         return Outcome(result=result, sentences=tuple(sentences))
 
     def _await_watchers(self) -> None:
-        """A watcher that is behind loses its previous values, and before etcd 3.5.18 even the last delete event."""
+        """Give slow watchers time to catch up, and warn of those that do not.
+
+        A compaction costs them their previous values and, before etcd 3.5.18, even the last delete event.
+        """
         deadline = time.monotonic() + _WATCHERS_S
         for voter in self._voters():
-            while (self.cluster.metrics(voter).value(_SLOW_WATCHERS) or 0) > 0:
+            # A member without metrics cannot be waited for.
+            while self.cluster.metrics(voter).value(_SLOW_WATCHERS):
                 if time.monotonic() > deadline:
                     self.runtime.output.find("watchers-behind", about=voter.name, seconds=_WATCHERS_S)
                     break
@@ -188,18 +215,18 @@ class FreeSpace(Operation[SpacePlan]):
             self.cluster.at(endpoint, lambda client: client.kv.compact(revision, physical=True, timeout=LONG_S))
         except CompactedError:
             pass  # the cluster did so itself, or a run before this one
-        self._wait_for_all()
+        self._await_compaction()
 
-    def _wait_for_all(self) -> None:
-        """Wait until each member has compacted: the call waits for one alone, and the file of another would stay large.
+    def _await_compaction(self) -> None:
+        """Wait until all members use about the same size, or no size has changed for a while.
 
-        They have the same keys, so about the same size is in use. Ends when no size has changed for a while, too.
+        The request waits only for the leader. A follower that is defragmented too early would keep a large file.
         """
         last: list[int] = []
         since = time.monotonic()
         while time.monotonic() - since < _STILL_S:
             used = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
-            if not used or max(used) <= 1.25 * min(used) + _UNEVEN_BYTES:
+            if not used or max(used) <= _UNEVEN_RATIO * min(used) + _UNEVEN_BYTES:
                 return
             if used != last:
                 last, since = used, time.monotonic()
@@ -209,27 +236,24 @@ class FreeSpace(Operation[SpacePlan]):
         return voters_to_defragment(self.cluster.probe(), self.plan)
 
     def _defragment(self) -> SpacePlan:
-        """One member at a time; the next only once the last one has caught up."""
+        """Defragment one member at a time, the leader last. Each must catch up before the next begins."""
         voters = self._voters()
         for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
-            down, part = self.plan.left_out, f"defragment:{voter.member.ID:x}"
+            part = f"defragment:{voter.member.ID:x}"
             if part in self.journal.done:
                 continue
             members = self.runtime.pass_gate(
-                Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=down)
+                Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=self.plan.left_out)
             )
             if not any(member.member.ID == voter.member.ID and member.is_alive for member in members):
                 raise self.fail(Problem("member-unhealthy-after", member=voter.name, state=Health.DOWN.value))
             self._defragment_member(voter)
             self.cluster.caught_up(voter.member.ID, voter.name)
             self.journal.write(part, StepState.DONE)
-        sizes = [
-            max((voter.status.dbSize for voter in statuses if voter.status is not None), default=0)
-            for statuses in (voters, self._voters())
-        ]
-        return replace(self.plan, size_before=sizes[0], size_after=sizes[1])
+        return replace(self.plan, size_before=_largest_db_bytes(voters), size_after=_largest_db_bytes(self._voters()))
 
     def _defragment_member(self, voter: MemberStatus) -> None:
+        """Defragment a member if its disk has room, and leave no temporary file after a failure."""
         host = next((host for host in self.plan.hosts if host.name == voter.name), None)
         if host is not None:
             self._remove_copies(host)
@@ -245,7 +269,7 @@ class FreeSpace(Operation[SpacePlan]):
             raise
 
     def _remove_copies(self, host: MemberHost) -> bool:
-        """Returns False if the host cannot be asked."""
+        """Remove the temporary files of failed defragmentations. Returns False if the host cannot be asked."""
         try:
             paths = remove_abandoned_copies(host)
         except Problem:

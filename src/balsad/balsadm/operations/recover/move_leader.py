@@ -19,14 +19,14 @@ class LeaderPlan:
 
 
 def plan_leader_move(cluster: ClusterClient, name: str) -> LeaderPlan | None:
-    """None if another member is the leader. Raises Problem."""
+    """Plan to move the leadership away from `name`. Returns None if another member leads already. Raises Problem."""
     members = {member.name: member for member in cluster.probe()}
     if name not in members:
         raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(members))
-    others = {member.role for member in members.values() if member.is_healthy and member.name != name}
-    if "leader" in others:
+    other_roles = {member.role for member in members.values() if member.is_healthy and member.name != name}
+    if "leader" in other_roles:
         return None
-    if "follower" not in others:
+    if "follower" not in other_roles:
         raise Problem("no-successor", code=REFUSED, name=name)
     return LeaderPlan(member=name)
 
@@ -57,6 +57,7 @@ class MoveLeader(Operation[LeaderPlan]):
         return [Step("move-leader", self._move, {"name": self.plan.member})]
 
     def _move(self) -> None:
+        """Transfer the leadership until another member has it. An election can give it back."""
         while plan_leader_move(self.cluster, self.plan.member) is not None:
             transfer_leadership(self.cluster, self.plan.member)
 

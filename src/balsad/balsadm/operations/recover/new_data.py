@@ -1,8 +1,7 @@
-"""Data of a new cluster out of one snapshot: one db file for all members, and an archive for each with its log.
+"""Makes a new cluster's data from one snapshot: one db file for all members, and an archive with each one's log.
 
-All members start as one new cluster, with their names and peer URLs. Revisions continue far above the old ones, which
-count as compacted, so a client that holds an old revision must read again and cannot mistake stale data for current
-data.
+Revisions continue far above the old ones, which count as compacted. A client that holds an old revision must therefore
+read again, and cannot mistake stale data for current data.
 """
 
 from __future__ import annotations
@@ -44,17 +43,21 @@ from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.storage import Backend, DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
 
+_HASH_BYTES: Final = 32
 NEW_DB: Final = "new.db"
 """The name of the members' db file in the directory of the operation."""
 
 
+# ---- reading a db file
+
+
 def membership_in(path: str) -> Membership:
-    """The members that a db file or a snapshot knows, without zombies. Raises Problem."""
+    """Read the members of a db file or a snapshot, without zombies. Raises Problem."""
     return members_and_zombies(path)[0]
 
 
 def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
-    """The members in a db file, and those of its member list that raft's configuration lacks. Raises Problem."""
+    """Read a db file's members, and its zombies: listed members that Raft has removed. Raises Problem."""
     try:
         with open_view(path) as view:
             stored = stored_members(view)
@@ -65,15 +68,18 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
 
 
 def storage_version(path: str) -> str:
-    """The oldest release that opens a verified db file. Before 3.6, it has no such version."""
+    """Return the oldest release that opens a verified db file. Files from before 3.6 record none, and any opens them."""
     with open_buckets(path) as buckets:
         return schema.read_storage_version(buckets) or "3.0"
 
 
-def cluster_series(view: View) -> str:
-    """The cluster version in a db file, such as "3.5"; empty until the members have agreed on one."""
-    series = series_of((FileBuckets("", view).get(schema.CLUSTER, schema.CLUSTER_VERSION) or b"").decode("latin-1"))
-    return series_name(series) if series > (3, 0) else ""
+def cluster_series(view: View) -> str | None:
+    """Read the cluster version in a db file, such as "3.5". Returns None if the members had not agreed on one."""
+    stored = FileBuckets("", view).get(schema.CLUSTER, schema.CLUSTER_VERSION)
+    if stored is None:
+        return None
+    series = series_of(stored.decode("latin-1"))
+    return series_name(series) if series > (3, 0) else None  # a cluster has 3.0 until all members have started
 
 
 def known_series(hosts: Sequence[MemberHost]) -> list[str]:
@@ -89,19 +95,23 @@ def known_series(hosts: Sequence[MemberHost]) -> list[str]:
 
 
 def revision_of(path: str) -> int:
-    """The revision at which a member would serve a verified db file."""
+    """Return the revision at which a member would serve a verified db file."""
     with open_view(path) as view:
         return max(1, store_revision(view))
 
 
 def lock_leases(path: str) -> list[bytes]:
-    """A snapshot that was saved during an operation has its lock, which would block the restored cluster."""
+    """Return the IDs of the leases in a db file that are balsadm's locks."""
     first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
     with open_buckets(path) as buckets:
         return [key for key, _ in buckets.scan(schema.LEASE, first, end)]
 
 
+# ---- writing the new data
+
+
 def remove_locks(path: str) -> None:
+    """Delete the lock that a snapshot has if it was saved during an operation. It would block the restored cluster."""
     if keys := lock_leases(path):
         with closing(Backend.open(ScanDisk(), path, appends=True)) as backend:
             for key in keys:
@@ -110,7 +120,7 @@ def remove_locks(path: str) -> None:
 
 
 def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str]], data_dir: str) -> RestoreOptions:
-    """The options for one of the members, whose peer URLs are given by name."""
+    """Return the options of a restore for the member `name`. `members` has everyone's peer URLs, by name."""
     return RestoreOptions(
         snapshot_path=snapshot,
         name=name,
@@ -118,13 +128,18 @@ def restore_options(snapshot: str, name: str, members: Mapping[str, Sequence[str
         initial_cluster=",".join(f"{member}={url}" for member, urls in members.items() for url in urls),
         initial_advertise_peer_urls=",".join(members[name]),
         # A snapshot ends with a hash. The db file of a data dir does not: all its pages are checked instead.
-        skip_hash_check=os.path.getsize(snapshot) % 512 != 32,
+        skip_hash_check=os.path.getsize(snapshot) % SECTOR_BYTES != _HASH_BYTES,
     )
 
 
 def revision_bump(revision: int, reached: int) -> int:
-    """Whole billions that take a source's revision far above `reached`, which may have been exceeded unnoticed."""
-    return REVISIONS_AHEAD * max(1, (reached - revision + REVISIONS_AHEAD // 2) // REVISIONS_AHEAD + 1)
+    """Return the whole billions to add to a source's revision, at least one.
+
+    The result is over half a billion above `reached`, because the old cluster may have exceeded that unnoticed.
+    """
+    missing = reached + REVISIONS_AHEAD // 2 - revision
+    billions = max(1, missing // REVISIONS_AHEAD + 1)
+    return billions * REVISIONS_AHEAD
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,8 +170,9 @@ def write_archives(
     try:
         with open_view(db) as view:
             bump = revision_bump(last_revision(view), reached)
+        # Each member has its own view of the cluster. The IDs are the same in all, so one db serves every member.
         options = [replace(restore_options(db, name, members, ""), initial_cluster_token=token) for name in members]
-        clusters = [found_cluster(own, None) for own in options]
+        clusters = [found_cluster(member_options, None) for member_options in options]
         revision = rewrite_db(disk, clusters[0], db, bump, check_it=None)
         trim(db)
         db_id = "" if includes_db else staging.identify(db)
@@ -165,9 +181,9 @@ def write_archives(
                 files = UnpublishedDir(place.snap, db, place.wal)
                 write_log(disk, cluster, files, v2_tree)
                 verify_member(disk, files, len(members))
-                Path(place.member, RECORD_NAME).write_bytes(
-                    SettledRecord(revision=revision, rebuilt_at=revision).encode()
-                )
+                # Later surveys must not report the copies that this rebuild has replaced.
+                record = SettledRecord(revision=revision, rebuilt_at=revision)
+                Path(place.member, RECORD_NAME).write_bytes(record.encode())
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error
     except (OpsError, StorageError) as error:
@@ -176,8 +192,11 @@ def write_archives(
 
 
 def write_empty_archive(archive: str, member_id: int, cluster_id: int, series: str) -> None:
-    """The data dir of a member that gets all its data from the leader. Raises Problem, OSError."""
-    with packed(archive, "", "") as place:
+    """Pack the data dir of a member that gets all its data from the leader. Raises Problem, OSError.
+
+    `series` is the cluster version. Without one, the files get the format of 3.5, which every release opens.
+    """
+    with packed(archive, db="", db_id="") as place:
         try:
             seed_empty(ScratchDisk(), place, member_id, cluster_id, Version.parse(f"{series or '3.5'}.0"))
         except StorageError as error:
@@ -186,7 +205,7 @@ def write_empty_archive(archive: str, member_id: int, cluster_id: int, series: s
 
 @contextmanager
 def packed(archive: str, db: str, db_id: str) -> Iterator[DataDir]:
-    """A data dir, in which the block writes all but the db; it is packed then, and removed.
+    """Yield a temporary data dir, in which the block writes all but the db, and then pack it into `archive`.
 
     With a `db_id`, the archive refers to the db that is staged on the host. Otherwise it contains `db`, if given.
     """
@@ -203,9 +222,9 @@ def packed(archive: str, db: str, db_id: str) -> Iterator[DataDir]:
 
 
 def pack(data_dir: str, path: str, db: str = "") -> None:
-    """Pack a data dir, its files without an owner: the script gives them to the owner of the old ones.
+    """Pack a data dir into the archive `path`, with the db file or snapshot `db` if one is given.
 
-    `db` is a db file or a snapshot that is added as its db.
+    The files belong to root. The host's script gives them to the owner of the old data.
     """
 
     def anonymous(info: tarfile.TarInfo) -> tarfile.TarInfo:
@@ -220,6 +239,7 @@ def pack(data_dir: str, path: str, db: str = "") -> None:
         archive.add(os.path.join(data_dir, "member"), ".", filter=anonymous)
         if db:
             info = anonymous(archive.gettarinfo(db, "./snap/db"))
-            info.size, info.mode = info.size - info.size % SECTOR_BYTES, 0o600
+            info.size -= info.size % SECTOR_BYTES  # leaves out the hash at the end of a snapshot
+            info.mode = 0o600
             with stage("progress.pack", info.size) as advance, counted_file(db, advance) as source:
                 archive.addfile(info, source)

@@ -36,7 +36,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
-from balsad.balsadm.operations.recover.new_cluster import ClusterPlan, make_data, with_applied_log
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, make_data, with_applied_log
 from balsad.balsadm.operations.recover.new_data import known_series
 from balsad.balsadm.operations.recover.outage_gate import (
     find_emptied_members,
@@ -49,7 +49,7 @@ from balsad.balsadm.operations.recover.rebuild_hosts import HostFinder
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.source_choice import SourceVerifier, VerifiedSource, report_logs
-from balsad.balsadm.operations.recover.succession import reached_revision, revision_on_hosts
+from balsad.balsadm.operations.recover.succession import reached_revision, revisions_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, NoSurvivor, choose
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -229,7 +229,7 @@ class RebuildPlanner:
         plan = self._plan_hosts(self.find_members(in_snapshot))
         plan = replace(plan, known=in_snapshot.members)
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
-            plan = replace(plan, reached=max(plan.reached, revision_on_hosts(self.output, plan.hosts)))
+            plan = replace(plan, reached=max([plan.reached, *revisions_on_hosts(self.output, plan.hosts)]))
         self.output.say("rebuild.snapshot", backup=name)
         plan = self._make_data(plan, path, name)
         if plan.has_v2_keys:

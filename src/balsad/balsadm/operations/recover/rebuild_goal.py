@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from google.protobuf.message import DecodeError
 
@@ -14,44 +13,61 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, file_digest, have_hash_of_file, read_digest
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.output.progress import stage
 from balsad.errors import CompactedError
 from balsad.server.offline.errors import OpsError
 
-if TYPE_CHECKING:
-    from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class RebuildGoal(Goal["ClusterPlan"]):
+class RebuildGoal(Goal[ClusterPlan]):
+    """Exactly the wanted members serve the keys of the source, and the other old members are retired."""
+
     wanted: tuple[str, ...] = ()
     """The members of --only, or else of --members; empty for all."""
     gone: tuple[str, ...] = ()
 
     def require(self, survey: FinalState, plan: ClusterPlan | None) -> None:
         assert plan is not None
-        members, wanted = survey.selected(()), set(self.wanted) - set(self.gone)
+        members = survey.selected(names=())  # all of them
+        self._require_wanted_members(survey, members)
+        for member in members:
+            if not plan.is_new_cluster(f"{member.cluster_id:x}"):
+                raise Problem("goal-other-data", member=member.name)
+            _report_newer_series(survey, member, plan.former_version)
+        _require_source(survey, members, plan)
+
+        names = {member.name for member in members}
+        for host in plan.hosts:
+            if host.name not in names:
+                survey.require_retired(host)
+
+    def _require_wanted_members(self, survey: FinalState, members: Sequence[MemberStatus]) -> None:
+        """Require that each wanted member is healthy, and that the cluster has no other."""
+        wanted = set(self.wanted) - set(self.gone)
         for name in wanted:
             survey.healthy(name)
         for member in members:
-            if member.name in self.gone or (wanted and member.name not in wanted):
+            is_unwanted = bool(wanted) and member.name not in wanted
+            if is_unwanted or member.name in self.gone:
                 raise Problem("goal-member-remains", member=member.name)
-            # The ID is derived from the operation's unique token, so no other data has it.
-            if plan.made_id not in ("", f"{member.cluster_id:x}"):
-                raise Problem("goal-other-data", member=member.name)
-            assert member.status is not None
-            # A `start` command hides its program, and a program can be replaced during an interruption.
-            if () < series_of(plan.former_version) < series_of(found := member.status.version):
-                survey.output.find("runs-newer-series", about=member.name, found=found, version=plan.former_version)
-        _require_source(survey, members, plan)
-        for host in plan.hosts:
-            if all(host.name != member.name for member in members):
-                survey.require_retired(host)
+
+
+def _report_newer_series(survey: FinalState, member: MemberStatus, former_version: str) -> None:
+    """Warn of an unplanned upgrade. The plan cannot see the program behind a `start` command, or a later update."""
+    assert member.status is not None
+    former_series, version = series_of(former_version), member.status.version
+    if former_series and series_of(version) > former_series:
+        survey.output.find("runs-newer-series", about=member.name, found=version, version=former_version)
 
 
 def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: ClusterPlan) -> None:
-    """Clients may have written since the start, so the keys are compared at the cluster's first revision."""
+    """Require that all members have the source's keys at the first revision. Clients may have written since.
+
+    The members' own hashes are cheap, but a mismatch proves nothing, because releases hash different rows. Only then
+    are all keys read from the leader.
+    """
     cluster, path = survey.cluster, os.path.join(survey.directory, NEW_DB)
     leader = cluster.leader()
     if leader.revision < plan.revision:
@@ -65,13 +81,14 @@ def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: C
             digest = file_digest(path)
         except (OSError, OpsError, ValueError, DecodeError) as error:
             raise Problem("source-copy-unreadable", path=path) from error
-    if digest:  # or else the journal has nothing to compare the keys with
+    if digest:  # A journal with neither a db nor a digest allows only the comparison of the members.
         _require_digest(survey, leader, plan.revision, digest)
     if followers:
         check_same_keys(cluster, *followers)
 
 
 def _require_digest(survey: FinalState, member: MemberStatus, revision: int, expected: str) -> None:
+    """Read all keys of a member at a revision, and compare their digest. Warns if that is already compacted."""
     assert member.status is not None
     try:
         with stage("progress.member-keys", member.status.dbSizeInUse) as advance:

@@ -1,4 +1,4 @@
-"""Replace one member: it comes back under its name and address, with the flags it always had.
+"""Replaces one member's data. It comes back under its name and address, with the flags that it always had.
 
     stop -> member remove -> member add -> an empty log with the new member's ID -> old data aside, new data there
          -> start -> the leader sends the data -> the same keys as the leader's
@@ -6,8 +6,8 @@
 The data travels once, over the peer port, as for any member that joins. The other members have every write, so a
 backup comes first only if the plan cannot rule out a loss.
 
-One that no member list knows is added with its peer URL, as a learner that is promoted once it has all keys: a voter
-that does not respond yet would take the quorum from a cluster of one.
+A member that the cluster does not list joins as a learner, and is promoted once it has the data: a voter that does
+not respond yet would take the quorum from a cluster of one.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ from balsad.balsadm.operations.engine.joining import await_data, free_replayed_h
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
@@ -42,18 +43,19 @@ from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 BACKUP: Final = "before.db"
 NOT_LISTED: Final = 0
 """`MemberPlan.old_id` of a member that the cluster does not list, so that none is removed."""
+_NO_MEMBER: Final = 0
 _SEED: Final = "seed.db"
-"""See `MemberPlan.has_own_seed`."""
+"""The snapshot from which a journal with `db_id` and `has_own_seed` makes the new data."""
 
 
 def reinstall_commands(plan: MemberPlan) -> list[str]:
-    """Replace the member together with its program: `member add` installs that of the other members."""
+    """Return the commands that reinstall the member with the others' program; none if its kind of host has none."""
     host = plan.host
     if supervisor_of(host).installer() is None:
         return []
     address = hostname_of(plan.peer_urls[0])
     add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
-    return [command_line("balsadm", "member", "remove", plan.member), add] if plan.old_id else [add]
+    return [command_line("balsadm", "member", "remove", plan.member), add] if plan.was_listed else [add]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,12 +64,12 @@ class MemberPlan:
 
     member: str
     old_id: int
-    """0 for one that no member list knew."""
+    """The ID that is removed, or NOT_LISTED."""
     is_learner: bool
     host: MemberHost
     stamp: str
     print: str = ""
-    """A directory: the host's archive and script go there, for the operator to copy there."""
+    """The directory of --print, which gets an archive and a script for the host; empty if balsadm changes the host."""
     data_version: str = ""
     """The cluster version once the old member has left."""
     was_healthy: bool = False
@@ -78,7 +80,11 @@ class MemberPlan:
     db_id: str = ""
     """Set in journals whose `make-data` builds on a snapshot: the ID of that file on the host."""
     has_own_seed: bool = False
-    """Whether that is a second snapshot, and not the backup."""
+    """Whether that snapshot is _SEED instead of BACKUP."""
+
+    @property
+    def was_listed(self) -> bool:
+        return self.old_id != NOT_LISTED
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
@@ -96,27 +102,39 @@ class MemberGoal(Goal[MemberPlan]):
 
     def require(self, survey: FinalState, plan: MemberPlan | None) -> None:
         assert plan is not None
-        old = next((old for old in survey.baseline.members if self.member in (old.name, old.id)), None)
-        name = self.member if old is None else old.name
-        listed = {f"{member.member.ID:x}" for member in survey.members if plan.new_id != member.member.ID}
-        if old is not None and old.id in listed:
-            raise Problem("goal-member-remains", member=old.id)
+        name = self.member
+        for old in survey.baseline.members:
+            if self.member in (old.name, old.id):
+                name = old.name
+                _require_removed(survey, int(old.id, 16), plan.new_id)
+                break
         if self.script_dir:
-            for file in (script_name(name), archive_name(name)):
-                if not os.path.exists(path := os.path.join(self.script_dir, file)):
-                    raise Problem("goal-file-missing", path=path)
+            self._require_files(name)
             return
+
         member = survey.healthy(name)
         if self.peer_url and self.peer_url not in member.member.peerURLs:
             raise Problem("goal-other-address", member=name, address=self.peer_url)
-        if not supervisor_of(plan.host).runs_image:  # their image is the operator's choice
+        if not supervisor_of(plan.host).runs_image:  # the image of a pod or container is the operator's choice
             survey.require_established_release(member, plan.upgraded_to)
         if member.role != "learner":  # etcd does not let a learner be asked for its hash
             check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, name))
 
+    def _require_files(self, name: str) -> None:
+        for file in (script_name(name), archive_name(name)):
+            path = os.path.join(self.script_dir, file)
+            if not os.path.exists(path):
+                raise Problem("goal-file-missing", path=path)
+
+
+def _require_removed(survey: FinalState, old_id: int, new_id: int) -> None:
+    """Require that the old ID is no longer listed. A baseline that was taken on resuming may have the new one."""
+    if old_id != new_id and any(old_id == member.member.ID for member in survey.members):
+        raise Problem("goal-member-remains", member=f"{old_id:x}")
+
 
 class ReplaceMember(Operation[MemberPlan]):
-    """The steps of this repair."""
+    """Removes the member, adds it again, and starts it without data."""
 
     KIND = "member"
     PLAN = MemberPlan
@@ -128,7 +146,8 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def intent(self) -> Intent:
         plan = self.plan
-        is_learner = plan.is_learner and bool(plan.old_id or plan.print)
+        is_promoted = not plan.was_listed and not plan.print
+        is_learner = plan.is_learner and not is_promoted
         return Intent(
             hosts=() if plan.print else (plan.host,),
             removed=(plan.old_id,),
@@ -148,6 +167,7 @@ class ReplaceMember(Operation[MemberPlan]):
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
     def running(self) -> AbstractContextManager[None]:
+        """Lift the supervisor's start timeout, because a large transfer can exceed it."""
         return nullcontext() if self.plan.print else supervisor_of(self.plan.host).unlimited_start()
 
     def assumptions(self) -> object:
@@ -156,12 +176,12 @@ class ReplaceMember(Operation[MemberPlan]):
     def listed_as(self, name: str) -> str:
         if self.plan.new_id:
             return f"{self.plan.new_id:x}"
-        return name if self.plan.old_id else ""
+        return name if self.plan.was_listed else ""
 
     def way_forward(self) -> list[str]:
-        """The member may have left the member list, or be in it without a name."""
+        """Return the same repair with the peer URL, because the member may be unlisted or nameless by now."""
         plan = self.plan
-        again = command_line("balsadm", "recover", "member", plan.member, "--peer-url", plan.peer_urls[0])
+        again = RecoverMember(plan.member, plan.peer_urls[0]).line
         return [again, "balsadm doctor"]
 
     @property
@@ -169,26 +189,27 @@ class ReplaceMember(Operation[MemberPlan]):
         return self.journal.path(archive_name(self.plan.member))
 
     def steps(self) -> list[Step]:
-        host, plan, places = self._host, self.plan, {"member": self.plan.member}
-        back_up = Step(
-            "save-backup", self._back_up, {"path": self.journal.path(BACKUP)}, saves=self.journal.path(BACKUP)
-        )
-        exchange = Step("exchange" if plan.old_id else "add-member", self._exchange, places)
-        make = Step("make-data", self._make_data, places)
+        host, plan = self._host, self.plan
+        places = {"member": plan.member}
+        backup = self.journal.path(BACKUP)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
-        if plan.print:
-            places |= {"path": plan.print}
-            write = Step("print-data", lambda: host.write_files(self._archive, plan.print), places)
+        back_up = Step("save-backup", self._back_up, {"path": backup}, saves=backup)
+        exchange = Step("exchange" if plan.was_listed else "add-member", self._exchange, places)
+        make = Step("make-data", self._make_data, places)
+        if plan.print:  # the operator stops and starts the member
+            write = Step(
+                "print-data", lambda: host.write_files(self._archive, plan.print), places | {"path": plan.print}
+            )
             return [back_up, replace(exchange, disrupts=disruption), make, write]
-        return [
-            *([back_up] if self._needs_backup() else []),
-            Step("stop-member", self._stop, places | {"host": host.place}, disruption),
-            exchange,
-            make,
-            Step("place-data", self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)),
-            *([] if plan.old_id else [Step("promote", self._promote, places)]),
-            Step("compare", self._compare, places),
-        ]
+
+        steps = [back_up] if self._needs_backup() else []
+        steps.append(Step("stop-member", self._stop, places | {"host": host.place}, disruption))
+        steps += [exchange, make]
+        steps.append(Step("place-data", self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)))
+        if not plan.was_listed:
+            steps.append(Step("promote", self._promote, places))
+        steps.append(Step("compare", self._compare, places))
+        return steps
 
     def outcome(self) -> Outcome:
         plan, host = self.plan, self._host
@@ -201,20 +222,23 @@ class ReplaceMember(Operation[MemberPlan]):
         )
 
     def _needs_backup(self) -> bool:
-        """Once the first step has begun, a changed statement about lost writes does not change the steps."""
+        """Whether a write may be lost. Once the first step has begun, the journal decides, so that the steps stay."""
         if "save-backup" in self.journal.begun or "stop-member" in self.journal.begun:
             return "save-backup" in self.journal.begun
         return not rules_out_loss(self.journal)
 
+    # ---- the steps
+
     def _back_up(self) -> None:
+        """Save a snapshot of another voter, preferably a healthy one and the leader."""
         plan = self.plan
         members = self.runtime.pass_gate(Disruption(name=plan.member, member_id=plan.old_id))
         others = [member for member in members if plan.old_id != member.member.ID and not member.member.isLearner]
-        source = min(filter(is_in_quorum, others), key=lambda member: (not member.is_healthy, member.role != "leader"))
+        source = max(filter(is_in_quorum, others), key=lambda member: (member.is_healthy, member.role == "leader"))
         save_snapshot(self.cluster, source, self.journal.path(BACKUP))
 
     def _stop(self) -> None:
-        """What could not be checked while the member ran is checked before it is removed."""
+        """Stop the member. A pod's disk space can be checked only now, which is still before its removal."""
         was_in_use = supervisor_of(self.plan.host).has_files_in_use()
         self._host.stop()
         if was_in_use and (leader := self.cluster.leader().status) is not None:
@@ -224,12 +248,12 @@ class ReplaceMember(Operation[MemberPlan]):
         cluster = self.cluster
         return list(cluster.run(cluster.client.cluster.members(timeout=cluster.timeout_s)).members)
 
-    def _new(self) -> Member | None:
-        """The member that replaces it."""
-        own = set(self.plan.peer_urls)
-        return next(
-            (member for member in self._members() if self.plan.old_id != member.ID and own & set(member.peerURLs)), None
-        )
+    def _find_replacement(self) -> Member | None:
+        """Return the member that is listed at the old one's peer URL with another ID."""
+        for member in self._members():
+            if self.plan.old_id != member.ID and set(self.plan.peer_urls) & set(member.peerURLs):
+                return member
+        return None
 
     def _exchange(self) -> MemberPlan:
         """Remove the old member and add the new one.
@@ -246,25 +270,28 @@ class ReplaceMember(Operation[MemberPlan]):
 
         def add() -> int | None:
             # Refused until the others have been connected for five seconds.
-            if (added := self._new()) is None:
+            if (added := self._find_replacement()) is None:
                 plan = self.plan
                 cluster.run(api.add(plan.peer_urls, is_learner=plan.is_learner, timeout=cluster.timeout_s))
-                added = self._new()
+                added = self._find_replacement()
             return added.ID if added else None
 
         cluster.until("member remove", remove)
         return replace(self.plan, new_id=cluster.until("member add", add))
 
     def _make_data(self) -> MemberPlan:
+        """Write the archive of an empty data dir with the new member's ID."""
         plan = self.plan
         if plan.db_id:
             staging.discard(plan.host, plan.stamp)
-        # The new member may be needed to elect a leader, if another one has failed since the exchange.
-        cluster_id = int(self.runtime.baseline.cluster_id or "0", 16) or self.cluster.leader().cluster_id
+        # The recorded ID is preferred: if another member has failed since, there is no leader until this one starts.
+        recorded_id = self.runtime.baseline.cluster_id
+        cluster_id = int(recorded_id, 16) if recorded_id else self.cluster.leader().cluster_id
         write_empty_archive(self._archive, plan.new_id, cluster_id, plan.data_version)
         return replace(plan, db_id="")
 
     def _place(self) -> None:
+        """Move the old data aside, install the archive, and start the member."""
         displacement = self.displacement()
         assert displacement is not None
         plan = self.plan
@@ -275,6 +302,7 @@ class ReplaceMember(Operation[MemberPlan]):
         supervisor_of(self.plan.host).start()
 
     def _promote(self) -> None:
+        """Make the learner a voter once it has the data."""
         cluster, new_id = self.cluster, self.plan.new_id
 
         def promote() -> bool:
@@ -291,5 +319,5 @@ class ReplaceMember(Operation[MemberPlan]):
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
-        self.cluster.clear_alarm("CORRUPT", 0, self.plan.old_id)
+        self.cluster.clear_alarm("CORRUPT", _NO_MEMBER, self.plan.old_id)
         self.journal.discard(_SEED, archive_name(self.plan.member))

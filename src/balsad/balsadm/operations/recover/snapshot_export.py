@@ -29,9 +29,10 @@ _CHUNK_BYTES: Final = 1 << 20
 
 
 def export_snapshot(db: str, name: str, target: str, reached: int) -> int:
-    """Returns the revision of the new file. `db`, which the user calls `name`, is not changed. Raises Problem.
+    """Write `db`, which messages call `name`, to the snapshot `target`, and return its revision. Raises Problem.
 
-    `reached` is the highest revision that the cluster is known to have had.
+    `reached` is the highest revision that the cluster is known to have had. `db` itself is not changed: the few
+    modified pages go to a scratch file.
     """
     require_space(os.path.dirname(target), os.path.getsize(db))
     with (
@@ -46,21 +47,16 @@ def export_snapshot(db: str, name: str, target: str, reached: int) -> int:
         except (OpsError, StorageError) as error:
             reason = " ".join(str(error).splitlines()[:2])
             raise Problem("does-not-restore", code=REFUSED, member=name, reason=reason) from error
-        digest = hashlib.sha256()
-        with new_private_file(target) as file, stage("progress.write", size) as advance:
-            for offset in range(0, size, _CHUNK_BYTES):
-                chunk = disk.read_changed(min(_CHUNK_BYTES, size - offset), offset)
-                digest.update(chunk)
-                advance(file.write(chunk))
-            file.write(digest.digest())
+        _write_with_hash(disk, size, target)
     return revision
 
 
 def _prepare(disk: CopyOnWriteDisk, reached: int) -> int:
+    """Check the db's pages, remove balsadm's locks and raise its revision. Returns the new revision."""
     with open_view(disk.path, disk) as view, stage("progress.check-pages", os.path.getsize(disk.path)) as advance:
         disk.reads.restart(advance)
         check_pages(view)
-        disk.reads.restart(int)
+        disk.reads.restart(lambda _: None)  # later reads are no progress of the check
         if schema.KEY not in view.buckets or schema.META not in view.buckets:
             raise OpsError("it has no keys of etcd v3")
         revision = store_revision(view)
@@ -71,3 +67,14 @@ def _prepare(disk: CopyOnWriteDisk, reached: int) -> int:
         raise_revision(backend, revision)
         backend.commit()
     return revision
+
+
+def _write_with_hash(disk: CopyOnWriteDisk, size: int, target: str) -> None:
+    """Write the first `size` bytes of the changed db, followed by their SHA-256."""
+    digest = hashlib.sha256()
+    with new_private_file(target) as file, stage("progress.write", size) as advance:
+        for offset in range(0, size, _CHUNK_BYTES):
+            chunk = disk.read_changed(min(_CHUNK_BYTES, size - offset), offset)
+            digest.update(chunk)
+            advance(file.write(chunk))
+        file.write(digest.digest())

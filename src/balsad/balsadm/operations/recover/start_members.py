@@ -18,7 +18,10 @@ from balsad.balsadm.survey.member_search.member_hosts import has_data
 
 
 def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Collection[str]) -> None:
-    """Under the cluster's lock: an operation may have stopped them. The caller observes the result. Raises Problem."""
+    """Start the members on `hosts`, and restart those named in `hung`. The caller observes the result.
+
+    It takes the cluster's lock, because an operation may have stopped them on purpose. Raises Problem.
+    """
 
     def start(host: MemberHost) -> None:
         if host.name in hung:
@@ -27,9 +30,11 @@ def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Co
             supervisor_of(host).start()
 
     def start_all(cluster: ClusterClient) -> None:
-        # Without its data, a member would found an empty cluster. One that has recovered may be needed for the quorum.
-        serving = [member.name for member in cluster.probe_if_up() if member.is_healthy] if hung else []
-        if not all(on_all(hosts, has_data)) or any(name in hung for name in serving):
+        # Without its data, a member would found an empty cluster.
+        if not all(on_all(hosts, has_data)):
+            raise Problem("plan-changed", code=REFUSED)
+        # A hung member that has recovered since the survey may be needed for the quorum.
+        if hung and any(member.is_healthy and member.name in hung for member in cluster.probe_if_up()):
             raise Problem("plan-changed", code=REFUSED)
         on_all(hosts, start)
 
@@ -37,7 +42,7 @@ def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Co
 
 
 def disabled_at_boot(hosts: Sequence[MemberHost]) -> list[Finding]:
-    """The members that the next boot would leave stopped again. Raises Problem."""
+    """Return a warning for each member that the next boot would leave stopped again. Raises Problem."""
     commands = on_all(hosts, lambda host: supervisor_of(host).enable_command())
     return [
         Finding(id="not-enabled", about=host.name, remedy=command, facts={"host": host.place})

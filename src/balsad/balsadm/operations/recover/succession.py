@@ -1,4 +1,8 @@
-"""How a new cluster follows the old one: above all its revisions, and in a new timeline of its backups."""
+"""Makes a new cluster the successor of the old one: above all its revisions, and in a new timeline of its backups.
+
+No single place knows the old cluster's last revision after an outage, so every place that may know it is asked. One
+that cannot be read must not prevent the repair.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +20,7 @@ from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_
 from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
@@ -32,38 +37,39 @@ _RESPONSE_S: Final = 2.0
 def reached_revision(
     session: ClusterSession, output: Output, cluster: ClusterClient | None, origin: RestoreOrigin
 ) -> int:
-    """The highest revision that responding members, the backups and this machine's earlier rebuilds know of."""
-    revisions = [0, *_rebuilt_revisions(session.connection.title)]
+    """Return a lower bound of the old revision, from responding members, the backups and this machine's journals."""
+    revisions = list(_rebuilt_revisions(session.connection.title))
     if cluster is not None:
         revisions += cluster.run(_live_revisions(cluster.client))
     for settings in _targets(session, origin):
         try:
             catalog = load_catalog(settings.archive(patient=False))
-        except Problem as problem:  # An unreachable target must not prevent a repair.
+        except Problem as problem:
             output.note("rebuild.target-unread", reason=output.text.reason(problem.id, problem.facts))
         else:
-            revisions.append(highest_revision(catalog, _identity(session, ""), origin))
-    return max(revisions)
+            revisions.append(highest_revision(catalog, _identity(session, cluster_id=""), origin))
+    return max(revisions, default=0)
 
 
-def revision_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> int:
-    """The highest revision in the members' db files. After a restore by another tool, nothing else may know of it."""
+def revisions_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> list[int]:
+    """Read the revisions of the members' db files. After a restore by another tool, only these may show them."""
 
-    def read(host: MemberHost) -> int | Problem:
+    def read(host: MemberHost) -> int | Unknown | None:
+        """Returns None if there is no file to read."""
         try:
-            return read_db(host, plausible_revision) or 0
+            return read_db(host, plausible_revision)
         except FilesInUse:
-            return 0  # `reached_revision` has asked the running members
-        except Problem as problem:  # Damaged data is a reason for a restore, and must not prevent it.
-            return problem
+            return None  # `reached_revision` has asked the running members
+        except Problem as problem:
+            return Unknown(output.text.reason(problem.id, problem.facts))
 
-    revisions = [0]
-    for host, result in zip(hosts, on_all(hosts, read), strict=True):
-        if isinstance(result, Problem):
-            output.note("rebuild.database-unread", member=host.name, reason=output.text.reason(result.id, result.facts))
-        else:
-            revisions.append(result)
-    return max(revisions)
+    revisions = []
+    for host, revision in zip(hosts, on_all(hosts, read), strict=True):
+        if isinstance(revision, Unknown):
+            output.note("rebuild.database-unread", member=host.name, reason=revision.reason)
+        elif revision is not None:
+            revisions.append(revision)
+    return revisions
 
 
 def start_timeline(
@@ -80,7 +86,7 @@ def start_timeline(
 
 
 def _targets(session: ClusterSession, origin: RestoreOrigin) -> Iterator[BackupSettings]:
-    """The cluster's own targets, and the source if that is another one."""
+    """Yield the cluster's first and second backup target, and the source's if that is another one."""
     yield BackupSettings(session, {})
     if second := BackupSettings(session, {}).policy.get("copy", {}).get("target"):
         yield BackupSettings(session, {"target": second})
@@ -93,17 +99,21 @@ def _identity(session: ClusterSession, cluster_id: str) -> ClusterIdentity:
 
 
 async def _live_revisions(client: Client) -> list[int]:
-    async def read(endpoint: str) -> int:
+    """Return the revision of each endpoint that responds."""
+
+    async def read(endpoint: str) -> int | None:
         with suppress(RequestError):
             async with single_endpoint(client, endpoint) as member:
                 await reach(member, _RESPONSE_S)
                 return (await member.maintenance.status(timeout=_RESPONSE_S)).header.revision
-        return 0
+        return None
 
-    return await run_concurrently(client, map(read, client.endpoints))
+    revisions = await run_concurrently(client, map(read, client.endpoints))
+    return [revision for revision in revisions if revision is not None]
 
 
 def _rebuilt_revisions(name: str) -> Iterator[int]:
+    """Yield the first revision of each cluster of this name that this machine has made data for."""
     for path in Path(state_dir(os.environ, "repairs")).glob(f"*/{FILE}"):
         journal = Journal(str(path.parent)).read()
         if journal.facts.get("cluster") == name and journal.facts.get("made_id"):

@@ -1,4 +1,8 @@
-"""The v2 keys in a rebuild: those that the new cluster gets, and those that only the old data has."""
+"""The keys of the v2 API in a rebuild: those that the new cluster gets, and those that only the old data has.
+
+They are stored in a member's log and .snap files, not in its db file. So a snapshot has none, and a comparison of db
+files does not see them.
+"""
 
 from __future__ import annotations
 
@@ -24,20 +28,27 @@ _PREFIXES_MAX: Final = 5
 
 
 def supports_v2(version: str) -> bool:
-    """From 3.6 on, etcd does not start with v2 keys. True for an unknown version."""
+    """Whether a release can have v2 keys. etcd 3.6 does not start with any; an unknown version may have some."""
     return series_of(version) < (3, 6)
 
 
 def carried_over(data_dir: str, hosts: Sequence[MemberHost]) -> tuple[V2State, bool]:
-    """What members on these hosts get of a local data dir, and whether that has more. Raises Problem, OSError."""
+    """Read the v2 keys of a local data dir for the members on `hosts`. Raises Problem, OSError.
+
+    Returns the keys that the members get, and whether any others are left behind.
+    """
     state = read_v2(data_dir)
     if state.saved and not all(map(supports_v2, known_series(hosts))):
-        return V2State(), True
-    files = replace(hosts[0], ssh="", data_dir=data_dir, wal_dir="")
-    return state, not state.is_complete and may_have_v2_keys(files)
+        return V2State(), True  # a member runs a release that would not start with them
+    if state.is_complete:
+        return state, False
+    # The files are damaged, so they are searched for traces of v2 keys, as if this machine were their host.
+    local_files = replace(hosts[0], ssh="", data_dir=data_dir, wal_dir="")
+    return state, may_have_v2_keys(local_files)
 
 
 def record_kept(directory: str, kept: V2State) -> None:
+    """Store the v2 tree of the new cluster beside the journal, for the data gate."""
     path = Path(directory, KEPT_V2)
     path.unlink(missing_ok=True)
     if kept.saved:
@@ -57,7 +68,10 @@ class V2Comparison:
         self._states: dict[tuple[str, str], V2State] = {}
 
     def read(self, host: MemberHost, position: DataPosition) -> V2State:
-        """Files that are in use have no fingerprint. The data gate asks again once their member has stopped."""
+        """Read a member's v2 keys, once for each state of its files.
+
+        Files that are missing or in use yield none. The data gate asks again once their member has stopped.
+        """
         if not position.fingerprint:
             return V2State()
         key = (host.name, position.fingerprint)
@@ -68,22 +82,26 @@ class V2Comparison:
     def losses(
         self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], kept: V2State, log: DataPosition | None
     ) -> list[V2Loss]:
-        """`log` is the one whose whole v2 tree is kept, if any."""
+        """Return a loss for each member with v2 keys that `kept` lacks. `log` is the one whose whole tree is kept."""
+        members = []
+        for host, position in zip(hosts, positions, strict=True):
+            if log is None or not _is_covered(position, log):
+                members.append((host, position))
+        results = on_all(members, lambda member: self._loss_of(*member, kept))
+        return [loss for loss in results if loss is not None]
 
-        def loss_of(member: tuple[MemberHost, DataPosition]) -> V2Loss | None:
-            host, position = member
-            if log is not None and _is_covered(position, log):
-                return None
-            own = self.read(host, position)
-            keys = kept.lacks(own)
-            if not keys and own.is_complete:
-                return None
-            prefixes = sorted({"/" + key.split("/")[1] for key in keys})[:_PREFIXES_MAX]
-            return V2Loss(member=host.name, count=len(keys) if own.is_complete else None, prefixes=tuple(prefixes))
-
-        return list(filter(None, on_all(list(zip(hosts, positions, strict=True)), loss_of)))
+    def _loss_of(self, host: MemberHost, position: DataPosition, kept: V2State) -> V2Loss | None:
+        own = self.read(host, position)
+        keys = kept.lacks(own)
+        if not keys and own.is_complete:
+            return None
+        top_directories = sorted({"/" + key.split("/")[1] for key in keys})
+        count = len(keys) if own.is_complete else None  # damaged files may have more
+        return V2Loss(member=host.name, count=count, prefixes=tuple(top_directories[:_PREFIXES_MAX]))
 
 
 def _is_covered(position: DataPosition, log: DataPosition) -> bool:
-    """Whether the statement about the logs holds for v2 keys too. It names a member whose log is unreadable."""
-    return not position.has_log or (position.end <= log.end and has_same_history(log, position))
+    """Whether a member's v2 keys need no comparison with those of the kept `log`."""
+    if not position.has_log:
+        return True  # the plan already says that its writes are unknown
+    return position.end <= log.end and has_same_history(log, position)

@@ -13,7 +13,7 @@ from balsad.balsadm.base.journal import Journal, unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import Step, facts_of, perform, plan_of
-from balsad.balsadm.operations.recover.new_cluster import ClusterPlan
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.replace_member import MemberPlan
 
 RELEASED = {  # by 0.1.0
