@@ -1,6 +1,5 @@
 """The survey and the table of situations, with real hosts' files and real planners. See scenario_survey.py."""
 
-import inspect
 from dataclasses import is_dataclass
 
 import pytest
@@ -11,7 +10,7 @@ from tests.kit.processes import sandbox
 
 
 def test_each_action_has_a_scene_that_runs_its_planner():
-    kinds = {kind for kind in vars(actions).values() if is_dataclass(kind) and not inspect.isabstract(kind)}
+    kinds = {kind for kind in vars(actions).values() if is_dataclass(kind) and not kind.__subclasses__()}
 
     assert kinds == {kind for _, action_types, *_ in SCENES.values() for kind in action_types}
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
@@ -18,11 +19,13 @@ class HostSurveys:
     """The surveys that were taken, by ssh destination, name of the service, and whether containers were listed."""
 
     taken: dict[tuple[str, str, bool], HostSurvey] = field(default_factory=dict)
+    _locks: dict[str, threading.Lock] = field(default_factory=dict)
 
     def get(self, host: MemberHost, with_containers: bool, take: Callable[[], HostSurvey]) -> HostSurvey:
         key = (host.ssh, host.service.removesuffix(".service"), with_containers)
-        if key not in self.taken:
-            self.taken[key] = take()
+        with self._locks.setdefault(host.ssh, threading.Lock()):  # members that share a host are inspected at once
+            if key not in self.taken:
+                self.taken[key] = take()
         return self.taken[key]
 
     def for_later(self, changing: Collection[str]) -> HostSurveys:

@@ -19,6 +19,7 @@ from balsad.balsadm.hosts.detection import survey_host
 from balsad.balsadm.hosts.inspection import find_host, inspect_installation, reinspect, surveying_once
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.processes import process_questions
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.hosts.described import described_hosts
@@ -57,8 +58,8 @@ def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatc
 
 @pytest.mark.long
 def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    surveyed = Mock(wraps=survey_host)
-    monkeypatch.setattr("balsad.balsadm.hosts.inspection.survey_host", surveyed)
+    surveyed = Mock(wraps=process_questions)
+    monkeypatch.setattr("balsad.balsadm.hosts.detection.process_questions", surveyed)
     settings = {"data-dir": "/nonexistent/data", "start": "true", "stop": "true", "ssh": ""}
 
     @surveying_once()
@@ -69,7 +70,7 @@ def test_a_plan_surveys_each_host_once_and_the_next_plan_again(monkeypatch: pyte
     plan()
     plan()
 
-    assert [call.args[0].name for call in surveyed.call_args_list] == ["m1", "m2", "m1", "m2"]
+    assert surveyed.call_count == 2
 
 
 def member(member_id: int, peer_port: int, *, responds: bool) -> MemberStatus:

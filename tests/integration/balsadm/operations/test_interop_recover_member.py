@@ -11,11 +11,15 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import run_concurrently
+from balsad.balsadm.hosts import detection
+from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.survey.table.actions import RecoverMember
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
@@ -47,6 +51,33 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
         assert load.acknowledged <= keys_of(cluster)
         assert not load.went_back
         assert len(cluster.hashes()) == 1
+
+
+@pytest.mark.long
+def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """All members are on this host. Each inspection of a host asks for its processes."""
+    inspections, counts, confirm = Mock(wraps=detection.process_questions), [], Context.confirm
+
+    def count_and_confirm(context: Context, steps: list[str]) -> None:
+        counts.append(inspections.call_count)
+        confirm(context, steps)
+
+    with operated(tmp_path, "3.6", monkeypatch) as cluster:
+        leader = cluster.leader()
+        lost = next(host for host in cluster.hosts if host is not leader)
+        lost.kill()
+        shutil.rmtree(lost.data_dir / "member")
+        monkeypatch.setattr(detection, "process_questions", inspections)
+        monkeypatch.setattr(Context, "confirm", count_and_confirm)
+
+        done = balsadm("recover", "--yes", "-w", "json")
+
+    assert done.code == 0, done.out
+    (step,) = done.json["result"]["steps"]
+    assert RecoverMember.of_result(step["action"]) == RecoverMember(lost.name)
+    assert (counts, inspections.call_count) == ([1], 3)  # the third is the survey after the repair
 
 
 @pytest.mark.long

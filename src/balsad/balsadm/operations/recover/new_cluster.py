@@ -210,7 +210,7 @@ class NewCluster(Operation[ClusterPlan]):
         on_all(self._stopped, HostWork.stop)
 
     def _fetch(self) -> ClusterPlan:
-        """Copy the best survivor's data dir, unless the plan's copy is current. A log can grow until its member stops."""
+        """Copy the best survivor's data dir, unless the plan's copy is current. A log can grow until the stop."""
         plan, source = self.plan, self.plan.source
         if not plan.is_fixed:
             logs = survey(self._stopped, self.journal.directory)

@@ -68,7 +68,7 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
 
 
 def storage_version(path: str) -> str:
-    """Return the oldest release that opens a verified db file. Files from before 3.6 record none, and any opens them."""
+    """Return the oldest release that opens a verified db file. Any release opens a file from before 3.6."""
     with open_buckets(path) as buckets:
         return schema.read_storage_version(buckets) or "3.0"
 

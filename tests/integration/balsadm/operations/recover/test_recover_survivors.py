@@ -14,7 +14,6 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.history.verifier import compact_source
@@ -203,10 +202,9 @@ def test_a_symlinked_wal_is_copied(tmp_path: Path) -> None:
     assert (tmp_path / "copy" / "wal" / "0.wal").exists()
 
 
-@pytest.mark.parametrize(("fingerprint", "first"), [("", "restore latest"), ("3f", "recover data")])
-def test_a_salvage_is_suggested_only_if_files_remain(fingerprint: str, first: str) -> None:
-    with pytest.raises(Problem) as raised:
-        choose([BROKEN, replace(BROKEN, name="m8", fingerprint=fingerprint)])
+def test_without_a_readable_log_the_choice_of_a_repair_is_left_to_recover() -> None:
+    with pytest.raises(Problem) as caught:
+        choose([BROKEN])
 
-    commands = raised.value.next_commands or commands_in(raised.value.id, raised.value.facts)
-    assert commands[0] == NextCommand(f"balsadm {first}")
+    assert not caught.value.next_commands
+    assert list(commands_in(f"problem.{caught.value.id}", caught.value.facts)) == ["balsadm recover"]
