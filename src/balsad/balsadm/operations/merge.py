@@ -14,11 +14,13 @@ from balsad.balsadm.history import FileState, LiveState
 from balsad.balsadm.history.comparison import compare, pack_entry
 from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
 from balsad.balsadm.history.live import first_revision
-from balsad.balsadm.history.merge import ObjectLayout, object_groups, plan_merge
+from balsad.balsadm.history.merge import plan_merge
 from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
+from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.objects import is_being_deleted
 from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly, write_steps
 from balsad.balsadm.operations.k8s_objects import load_pages
+from balsad.balsadm.operations.k8s_restore_checks import check_restored
 from balsad.client import Client, put_request
 from balsad.client.messages import Event, KeyValue
 from balsad.errors import CompactedError, LeaseExistError
@@ -84,7 +86,7 @@ class Merge:
         self.plan = plan_merge(
             ours, theirs, comparison, prefix=prefix, deleted_since=self._log.deleted, terminating=terminating
         )
-        self.terminating_count = len(terminating & self.plan.guards.keys())
+        self.findings = check_restored(session, copy, self._layout, list(self.plan.guards))
         self.written_count = 0
 
     def _terminating(self, keys: Iterable[bytes]) -> set[bytes]:
@@ -98,8 +100,9 @@ class Merge:
         """Returns the keys that were left, because clients have written or deleted them since the plan."""
         session, guards, left = self._session, self.plan.guards, list[bytes]()
         marker = session.call(self._grant_marker())
+        missing = {key for key, guard in guards.items() if not guard}
         plain = [key for key in guards if self._layout.directory(key) is None]
-        for page in load_pages(session, self._copy, plain, *object_groups(self.plan, self._layout)):
+        for page in load_pages(session, self._copy, plain, *self._layout.write_order(guards, missing)):
             session.call(self._log.catch_up())
             steps = []
             for kv in page:

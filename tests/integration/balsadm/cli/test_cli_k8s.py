@@ -424,3 +424,48 @@ def test_an_unclear_deletion_of_a_kind_is_refused(member: Member, args) -> None:
 
     assert k8s(member, "delete", *args, "--yes").code == 2
     assert revision(member) == before
+
+
+def stored(kind: str, name: str, **spec: object) -> bytes:
+    metadata = {"name": name, "namespace": "harbour", "uid": "1"}
+    return json.dumps({"apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec}).encode()
+
+
+def volume_of(uid: str) -> bytes:
+    return stored("PersistentVolume", "disk", claimRef={"namespace": "harbour", "name": "orders", "uid": uid})
+
+
+@pytest.mark.parametrize(
+    ("volume", "code", "ids"),
+    [
+        (volume_of("1"), 0, []),
+        (None, 1, ["claim-lost"]),
+        (volume_of("2"), 1, ["claim-lost"]),
+        (ENCRYPTED, 0, ["volumes-unchecked"]),
+    ],
+    ids=["retained", "deleted", "of another claim", "encrypted"],
+)
+def test_undo_checks_the_volume_of_a_claim(member: Member, volume: bytes | None, code: int, ids: list[str]) -> None:
+    key, claim = (
+        "/registry/persistentvolumeclaims/harbour/orders",
+        stored("PersistentVolumeClaim", "orders", volumeName="disk"),
+    )
+    revision = member.call(lambda client: client.kv.put(key, claim)).header.revision
+    member.call(lambda client: client.kv.delete(key))
+    if volume is not None:
+        member.call(lambda client: client.kv.put("/registry/persistentvolumes/disk", volume))
+
+    output = k8s(member, "undo", "namespace", "harbour", "--at", revision, "--yes", "-w", "json").json
+
+    assert (output["code"], [finding["id"] for finding in output["findings"]]) == (code, [*ids, "volume-contents"])
+    assert key in content(member)
+
+
+def test_undo_says_that_a_volume_without_its_claim_would_be_reclaimed(member: Member) -> None:
+    key = "/registry/persistentvolumes/disk"
+    revision = member.call(lambda client: client.kv.put(key, volume_of("1"))).header.revision
+    member.call(lambda client: client.kv.delete(key))
+
+    output = k8s(member, "undo", "pv", "disk", "--at", revision, "--dry-run", "-w", "json").json
+
+    assert output["findings"][0]["id"] == "volume-unclaimed"

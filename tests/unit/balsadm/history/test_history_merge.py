@@ -3,7 +3,8 @@
 from random import Random
 
 from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.history.merge import ObjectLayout, object_groups, plan_merge
+from balsad.balsadm.history.merge import plan_merge
+from balsad.balsadm.history.object_layout import ObjectLayout
 from tests.kit.balsadm.key_histories import History
 
 
@@ -50,6 +51,11 @@ def test_kubernetes_objects_are_ordered_and_none_is_orphaned_or_made_to_terminat
 
     merge = plan(cluster, copy, terminating={going})
 
-    assert object_groups(merge, ObjectLayout.of(copy.keys())) == ([definition], [widget], [namespace])
+    assert ObjectLayout.of(copy.keys()).write_order(merge.guards, {namespace}) == [
+        [definition],
+        [widget],
+        [],
+        [namespace],
+    ]
     assert (merge.conflicts, merge.deletions) == ([orphan], [going])
     assert plan(cluster, copy, prefix=b"/k/example.com/").conflicts == [widget]

@@ -96,8 +96,7 @@ def _show(context: Context, merge: Merge, name: str) -> None:
     output.result.update(merge=details, merged=0, changed_meanwhile=[])
     if missing and copy.is_continued:
         output.find("merge-maybe-deleted", count=len(missing))
-    if merge.terminating_count:
-        output.find("goes-again", severity="info", count=merge.terminating_count)
+    output.report(*merge.findings)
 
 
 def _show_accounts(context: Context, copy: Side) -> dict[str, list[str]]:

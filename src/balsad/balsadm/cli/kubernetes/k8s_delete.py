@@ -162,7 +162,12 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
     """Each page is synced to the copy before any of its objects changes."""
     output, finalizers_only = context.output, context.flags.on("finalizers-only")
     change = free_request if finalizers_only else lambda kv: delete_request(kv.key)
-    facts = {"cluster": context.session.connection.title, "revision": revision, "about": shown(about)}
+    facts = {
+        "cluster": context.session.connection.title,
+        "revision": revision,
+        "about": shown(about),
+        "root": root_of(context),
+    }
     copy, path = keep_copy(os.environ, datetime.now(UTC), facts)
     output.result.update(copy=copy, path=path)
     output.say("k8s.copy", copy=copy)

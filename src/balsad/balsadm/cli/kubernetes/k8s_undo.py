@@ -18,11 +18,10 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
     report_conflicts,
-    split_contents,
 )
-from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import FileState, State
 from balsad.balsadm.history.copies import read_copy
+from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.objects import (
     VERSIONS_SEARCHED,
     is_being_deleted,
@@ -31,7 +30,8 @@ from balsad.balsadm.history.points import with_stored
 from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
-from balsad.balsadm.operations.k8s_undo import plan_pages, restored_object
+from balsad.balsadm.operations.k8s_restore_checks import check_restored
+from balsad.balsadm.operations.k8s_undo import plan_pages
 
 
 def undo(context: Context) -> None:
@@ -40,7 +40,9 @@ def undo(context: Context) -> None:
         copy = read_copy(os.environ, context.args[0])
         context.session.check_cluster()
         context.output.result["copy"] = context.args[0]
-        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("about")))
+        _restore_objects(
+            context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("root", root_of(context)))
+        )
         return
     when = context.flags.text("at") or _before_deletion(context)
     if not when:
@@ -48,7 +50,7 @@ def undo(context: Context) -> None:
     context.session.check_cluster()
     with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
-        _restore_objects(context, old, [obj.key for obj in chosen.all], shown(chosen.about.key))
+        _restore_objects(context, old, [obj.key for obj in chosen.all], root_of(context))
 
 
 def _before_deletion(context: Context) -> str:
@@ -69,7 +71,7 @@ def _before_deletion(context: Context) -> str:
     return ""
 
 
-def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about: str) -> None:
+def _restore_objects(context: Context, old: State, keys: Sequence[bytes], root: str) -> None:
     """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
     if isinstance(old, FileState):
         old.verify()
@@ -78,33 +80,29 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], about:
         return
     prefix, without_lease = common_directory(keys), context.flags.on("without-lease")
     restorable, skipped = [], []
-    missing_count = leased_count = terminating_count = 0
-    is_missing = False
+    missing: set[bytes] = set()
+    leased_count = 0
     with needs(prefix):
         for plan, steps in plan_pages(context.session, old, sorted(keys), without_lease=without_lease):
             written = {step.key for step in steps}
             restorable += sorted(written)
             skipped += [step.key for step in plan.changed if step.key not in written]
-            is_missing |= any(shown(step.key) == about for step in plan.missing)
-            missing_count += len(plan.missing)
+            missing.update(step.key for step in plan.missing)
             leased_count += len(plan.leased)
-            terminating_count += sum(is_being_deleted(restored_object(step).value) for step in steps)
-    context.output.result.update(missing=missing_count, leased=leased_count)
+    context.output.result.update(missing=len(missing), leased=leased_count)
     report_conflicts(context, "there-again", skipped)
     if leased_count:
         context.output.find("leased-keys", count=leased_count, remedy="--without-lease")
     if not restorable:
         context.output.say("restore.nothing")
         return
-    if terminating_count:
-        context.output.find("goes-again", severity="info", count=terminating_count)
+    layout = ObjectLayout((root,))
+    context.output.report(*check_restored(context.session, old, layout, restorable))
     context.confirm([context.text("restore.step-put", count=len(restorable))])
     left = set(restorable)
-    itself, inside = split_contents(restorable, about)
-    # Until a namespace exists, no controller can create an object in it before the old one is back. A namespace
-    # that is terminating would have its contents deleted again.
-    is_namespace = about.startswith(f"{root_of(context)}/{ParentKind.NAMESPACE}/")
-    groups = (inside, itself) if is_namespace and is_missing else (itself, inside)
+    # A copy that does not record its root may have been saved with another one.
+    elsewhere = [key for key in restorable if layout.directory(key) is None]
+    groups = [elsewhere, *layout.write_order(restorable, missing)]
     with needs(prefix, writes=True):
         for _, steps in plan_pages(context.session, old, *groups, without_lease=without_lease):
             conflicts = context.session.call(write_singly(context.session.client, steps))

@@ -1,0 +1,74 @@
+"""Which keys are Kubernetes objects, and the order in which `k8s undo` and a merge restore them. It is pure."""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterable
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.objects import ROOT, directory_of
+
+CLAIMS: Final = "persistentvolumeclaims"
+VOLUMES: Final = "persistentvolumes"
+_NAMESPACES: Final = "namespaces"
+_DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
+_SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectLayout:
+    """Where Kubernetes stores its objects."""
+
+    roots: tuple[str, ...]
+
+    @classmethod
+    def of(cls, keys: KeySet) -> ObjectLayout:
+        """Each API server creates the namespace kube-system below its --etcd-prefix."""
+        roots = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys.entries if key.endswith(_SYSTEM_NAMESPACE))
+        return cls((*(root.decode(errors="replace") for root in roots), ROOT))
+
+    def directory(self, key: bytes) -> str | None:
+        """That of an object's kind; None for any other key."""
+        text = key.decode(errors="replace")
+        root = self._root(text)
+        return None if root is None else directory_of(text, root)[0]
+
+    def parents(self, key: bytes) -> list[bytes]:
+        """The keys that an object's namespace and the definition of its kind would have."""
+        text = key.decode(errors="replace")
+        if (root := self._root(text)) is None:
+            return []
+        directory, namespace, _ = directory_of(text, root)
+        group, _, plural = directory.partition("/")
+        return [f"{root}/{_NAMESPACES}/{namespace}".encode(), f"{root}/{_DEFINITIONS}/{plural}.{group}".encode()]
+
+    def related_key(self, key: bytes, *names: str) -> bytes:
+        """The key of another object of the same API server, from its directory, any namespace, and its name."""
+        root = self._root(key.decode(errors="replace"))
+        assert root is not None, "the key is an object's"
+        return "/".join((root, *names)).encode()
+
+    def write_order(self, keys: Iterable[bytes], missing: Container[bytes]) -> list[list[bytes]]:
+        """The objects among `keys`, in the groups in which they are restored. The cluster lacks those in `missing`.
+
+        1. Definitions and existing namespaces. A terminating one would have its contents deleted again.
+        2. Their contents.
+        3. Volumes. Kubernetes reclaims one whose claim does not exist.
+        4. Missing namespaces. Until one exists, no controller can create an object in it before the old one is back.
+        """
+        parents, contents, volumes, new_namespaces = [], [], [], []
+        for key in keys:
+            directory = self.directory(key)
+            if directory == _NAMESPACES and key in missing:
+                new_namespaces.append(key)
+            elif directory in (_NAMESPACES, _DEFINITIONS):
+                parents.append(key)
+            elif directory == VOLUMES:
+                volumes.append(key)
+            elif directory is not None:
+                contents.append(key)
+        return [parents, contents, volumes, new_namespaces]
+
+    def _root(self, key: str) -> str | None:
+        return next((root for root in self.roots if key.startswith(f"{root}/")), None)
