@@ -15,6 +15,8 @@ def advice_for_pods(command: str, texts: Texts) -> str:
         return texts("pods.advice.certificates")
     if settings := re.findall(r" --set[ =](\S+)", command.partition(" && ")[0]):
         return texts("pods.advice.settings", flags=" ".join(f"--{setting}" for setting in settings))
+    if " member add " in command:
+        return texts("pods.advice.replicas")
     if " upgrade --to" in command:
         return texts("pods.advice.image")
     return ""

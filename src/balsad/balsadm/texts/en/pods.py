@@ -56,6 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "pods.advice.certificates": "# Renew it with the tool that issued it, such as cert-manager or the chart, so that its Secret is updated.",
     "pods.advice.settings": "# Set {flags} in the Helm values, the operator's resource or the StatefulSet.",
     "pods.advice.image": "# Change the image in the Helm values, the operator's resource or the StatefulSet.",
+    "pods.advice.replicas": "# Raise the replicas in the Helm values, the operator's resource or the StatefulSet, then run `balsadm recover`.",
     "guard.certificates-in-secrets": "the certificates of pods are in Secrets, which balsadm does not edit",
     "finding.pod-not-member": "The pod {about} is not a member of the cluster: its pre-stop hook has removed it, or the StatefulSet was scaled up. Unless it is joining by itself, add it:",
     "finding.scaled-down": "The StatefulSet {about} has too few replicas, so these members have no pod: {members}. Scale it back up. To shrink a cluster that has a quorum, use `balsadm member remove NAME --gone` instead.",

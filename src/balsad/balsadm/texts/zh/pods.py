@@ -56,6 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "pods.advice.certificates": "# 请用签发它的工具（例如 cert-manager 或 chart）续期，以更新对应的 Secret。",
     "pods.advice.settings": "# 请在 Helm values、Operator 的资源或 StatefulSet 中设置 {flags}。",
     "pods.advice.image": "# 请在 Helm values、Operator 的资源或 StatefulSet 中更改镜像。",
+    "pods.advice.replicas": "# 请在 Helm values、Operator 的资源或 StatefulSet 中增加副本数，然后运行 `balsadm recover`。",
     "guard.certificates-in-secrets": "Pod 的证书保存在 Secret 中，balsadm 不会修改它们",
     "finding.pod-not-member": "Pod {about} 不是集群的成员：它已被 pre-stop 钩子移除，或 StatefulSet 刚刚扩容。如果它没有自行加入，请添加它：",
     "finding.scaled-down": "StatefulSet {about} 的副本数不足，以下成员没有 Pod：{members}。请恢复副本数。如果要缩小仍有多数派的集群，请改用 `balsadm member remove NAME --gone`。",

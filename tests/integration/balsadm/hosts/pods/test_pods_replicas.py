@@ -1,5 +1,7 @@
 """The replicas of a StatefulSet compared with the member list, without Kubernetes."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from balsad.balsadm.cluster import routes
@@ -7,7 +9,9 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.checks import STATUS_CHECKS, diagnose
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import replica_findings, with_all_replicas
+from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.texts import Texts
 
 MEMBERS = tuple(KnownMember(name=f"etcd-{at}", peer_urls=(f"http://etcd-{at}.etcd:2380",)) for at in range(3))
 
@@ -52,3 +56,17 @@ def test_a_scale_down_explains_the_outage(statefulset):
 
     assert finding.remedy == "kubectl --context=test -n apps scale statefulset etcd --replicas=3"
     assert {symptom.id for symptom in finding.symptoms} == {"no-leader", "member-down"}
+
+
+@pytest.mark.parametrize(("claims", "count"), [({"persistentvolumeclaims/data-etcd-2": {}}, 3), ({}, 2)])
+def test_a_replica_that_its_hook_has_removed_is_scaled_up_too(statefulset, monkeypatch, claims, count):
+    statefulset.resource["spec"] |= {"replicas": 1, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]}
+    monkeypatch.setattr(type(statefulset), "api", property(lambda _: SimpleNamespace(find=claims.get)), raising=False)
+
+    (finding,) = replica_findings(statefulset, MEMBERS[:2])
+
+    assert finding.remedy.endswith(f"--replicas={count}")
+
+
+def test_pods_are_not_advised_to_add_a_member():
+    assert advice_for_pods("balsadm member add NAME --host HOST", Texts("en")).startswith("# ")

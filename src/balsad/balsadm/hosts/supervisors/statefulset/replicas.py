@@ -41,6 +41,9 @@ def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -
         first = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
         count = max(int(name.rpartition("-")[2]) for name in missing) - first + 1
         if count > len(statefulset.pod_names):
+            # From 3 replicas to 1, the hook removes one member, and the next removal finds no quorum.
+            if count % 2 == 0 and _has_claim(statefulset, first + count):
+                count += 1
             yield Finding(
                 id="scaled-down",
                 about=statefulset.title,
@@ -48,6 +51,12 @@ def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -
                 remedy=statefulset.kubectl.typed("scale", "statefulset", statefulset.name, f"--replicas={count}"),
                 facts={"members": ", ".join(missing)},
             )
+
+
+def _has_claim(statefulset: StatefulSet, ordinal: int) -> bool:
+    """Whether a replica has existed. Its volume outlasts a scale-down."""
+    claims = MemberPod(statefulset, f"{statefulset.name}-{ordinal}").claim_templates
+    return any(statefulset.api.find(f"persistentvolumeclaims/{claim}") is not None for claim in claims)
 
 
 def crash_loop(statefulset: StatefulSet, member: KnownMember) -> tuple[int, str]:
