@@ -13,7 +13,7 @@ import os
 import re
 import threading
 from collections import defaultdict
-from contextlib import closing, nullcontext
+from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -25,6 +25,7 @@ from balsad.balsadm.hosts.transport.connection import Completed, Connection, Int
 from balsad.balsadm.hosts.transport.interface import LOGIN, Refusal, describe_failure
 from balsad.balsadm.hosts.transport.ssh_config import Account, SshDestination, accounts, aliases_of, resolve
 from balsad.balsadm.hosts.transport.ssh_master import LoginError, Master
+from balsad.balsadm.hosts.transport.trial_logins import NEEDS_INPUT, TrialLogins
 
 CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
 LOGIN_S: Final = 60.0
@@ -32,7 +33,6 @@ _PROMPT_S: Final = 600.0
 _SUDO_ATTEMPTS: Final = 3
 _JUMPS_MAX: Final = 8
 _CHANGED_KEY: Final = re.compile(r"has changed|HAS CHANGED|Offending")
-_NEEDS_INPUT: Final = re.compile(r"Permission denied|Host key verification failed")
 _WRONG_ANSWER: Final = re.compile(r"password|keyboard-interactive|Host key verification failed|no response|Too many")
 _NOT_LOST: Final = re.compile(
     r"(?i)permission denied|host key|connection refused|authentication|password|sudo|unable to negotiate|prohibited"
@@ -72,6 +72,7 @@ class Logins:
         self._by_address: dict[str, SshDestination] = {}
         self._candidates: dict[tuple[str, str], list[SshDestination]] = {}
         self._address_locks: dict[str, threading.Lock] = defaultdict(threading.Lock)
+        self._trials = TrialLogins()
 
     def known(self, address: str) -> HostLogin | None:
         destination = self._by_address.get(address)
@@ -128,6 +129,7 @@ class Logins:
                 login.master.close()
         for table in (self._logins, self._by_address, self._candidates, TYPED_LOGINS):
             table.clear()
+        self._trials = TrialLogins()
 
     def _first_accepted(self, candidates: list[SshDestination], timeout_s: float) -> Master:
         failures: dict[SshDestination, LoginError | Interrupted] = {}
@@ -145,7 +147,7 @@ class Logins:
         ordered = sorted(failures, key=lambda destination: destination.account.entry is None)
         has_changed_key = any(_CHANGED_KEY.search(_reason(error)) for error in failures.values())
         for destination in ordered if _may_ask() and not has_changed_key else ():
-            if _NEEDS_INPUT.search(_reason(failures[destination])):
+            if NEEDS_INPUT.search(_reason(failures[destination])):
                 try:
                     return self._with_shell(destination, timeout_s, may_prompt=True)
                 except LoginError as error:
@@ -181,7 +183,7 @@ class Logins:
                     jump = self._connect(jump_host, timeout_s, may_prompt, jumps - 1)
                 except LoginError as error:
                     raise JumpError(error.destination, error.reason, has_prompted=error.has_prompted) from None
-            with ATTENDANCE.prompting() if may_prompt else nullcontext():
+            with ATTENDANCE.prompting() if may_prompt else self._trials.attempt(destination):
                 if ATTENDANCE.is_interrupted:
                     raise LoginError(destination, "interrupted")
                 options = [*ATTENDANCE.batch_options, CONNECT_TIMEOUT, *([] if may_prompt else ["-oBatchMode=yes"])]
@@ -266,7 +268,7 @@ def refusal_of(error: LoginError) -> Refusal | None:
     if not (isinstance(error, JumpError) or is_unanswered or _NOT_LOST.search(error.reason)):
         return None
     needs_terminal = not error.has_prompted and bool(_WRONG_ANSWER.search(error.reason))
-    batch = ["-oBatchMode=yes"] if not error.has_prompted and _NEEDS_INPUT.search(error.reason) else []
+    batch = ["-oBatchMode=yes"] if not error.has_prompted and NEEDS_INPUT.search(error.reason) else []
     return Refusal(command_line(*ssh, *batch, destination.name, "true"), needs_terminal=needs_terminal)
 
 

@@ -26,7 +26,43 @@ run_with_password() {
         sudo -S -k -p '' sh -c "while IFS= read -r line && [ -n \"\$line\" ]; do :; done; $1"
 }
 
-test_sudo() { printf '%s\n' "$sudo_password" | LC_ALL=C sudo -S -k -p '' sh -c :; }
+# After a wrong password sudo asks again, and pam_faillock counts the end of the input as a second failure. So the input
+# stays open, and sudo is ended at its second prompt.
+test_sudo() {
+    {
+        # shellcheck disable=SC2016
+        { printf '%s\n' "$sudo_password"; await_verdict >&3 2> /dev/null; true; } | {
+            LC_ALL=C sh -c 'echo "pid $$"; exec sudo -S -k -p "$0" sh -c :' 'balsadm-prompt
+' 2>&1 && echo 'status 0' || echo 'status 1'
+        }
+    } 3>&1 | read_sudo_verdict
+}
+
+# A write fails once read_sudo_verdict has returned. The limit is for a prompt that it does not recognize.
+await_verdict() (
+    left=100
+    while [ "$left" -gt 0 ] && sleep 0.2 && echo; do left=$((left - 1)); done
+)
+
+read_sudo_verdict() {
+    has_asked=''
+    while IFS= read -r line; do
+        case $line in
+            '') ;;
+            'pid '*) sudo_pid=${line#pid } ;;
+            *'status '[01]) return "${line##* }" ;;
+            *balsadm-prompt)
+                if [ -n "$has_asked" ]; then
+                    kill -KILL "$sudo_pid" 2> /dev/null || :
+                    echo 'sudo: incorrect password' >&2
+                    return 1
+                fi
+                has_asked=yes ;;
+            *) printf '%s\n' "$line" >&2 ;;
+        esac
+    done
+    return 1
+}
 
 # Prints why sudo fails.
 # sudo also asks a user who may not use it. Only -v says so without a password.
