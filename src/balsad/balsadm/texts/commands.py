@@ -26,6 +26,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
         (
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
             *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
+            *("manifest-moved", "manifest-missing", "data-off-volume"),
             *(
                 "kubernetes-failed",
                 "no-statefulset",

@@ -129,6 +129,7 @@ class DistributionService:
     root: str
     """The distribution's own data directory."""
     etcd_subdirectory: str
+    config_file: str
     command: tuple[str, ...]
     """The unit's command line, without secrets and without the flags that join a cluster."""
     environment_files: tuple[str, ...] = ()
@@ -146,13 +147,25 @@ class DistributionService:
 
 DEFAULT_SERVICES: Final = {
     Installer.K3S: DistributionService(
-        unit="k3s", root="/var/lib/rancher/k3s", etcd_subdirectory="server/db/etcd", command=("k3s", "server")
+        unit="k3s",
+        config_file="/etc/rancher/k3s/config.yaml",
+        root="/var/lib/rancher/k3s",
+        etcd_subdirectory="server/db/etcd",
+        command=("k3s", "server"),
     ),
     Installer.RKE2: DistributionService(
-        unit="rke2-server", root="/var/lib/rancher/rke2", etcd_subdirectory="server/db/etcd", command=("rke2", "server")
+        unit="rke2-server",
+        config_file="/etc/rancher/rke2/config.yaml",
+        root="/var/lib/rancher/rke2",
+        etcd_subdirectory="server/db/etcd",
+        command=("rke2", "server"),
     ),
     Installer.K0S: DistributionService(
-        unit="k0scontroller", root="/var/lib/k0s", etcd_subdirectory="etcd", command=("k0s", "controller")
+        unit="k0scontroller",
+        config_file="/etc/k0s/k0s.yaml",
+        root="/var/lib/k0s",
+        etcd_subdirectory="etcd",
+        command=("k0s", "controller"),
     ),
 }
 
@@ -239,6 +252,7 @@ def refuse_owned(
         facts |= {"name": quote(member), "peers": quote(f"{member}={names.peer_url or 'PEER-URL'}")}
         kind = task if task is Task.REPLACE_MEMBER else Task.RESTORE
         raise Problem(f"k0s-{kind}", code=REFUSED, **facts)
+    facts["config"] = service.config_file
     facts["url"] = f"https://{f'[{first}]' if ':' in first else first or 'SURVIVOR'}:{_JOIN_PORTS[installer]}"
     # With S3 settings, the path would name an object in the bucket.
     source = (f"--cluster-reset-restore-path={SNAPSHOT_PATH}", "--etcd-s3=false") if task is Task.RESTORE else ()

@@ -132,11 +132,15 @@ class MemberSettings:
 
     def host_path(self, path: str) -> str:
         """The path on the host of a file that a setting names."""
+        return self.mounted_path(path) or os.path.normpath(os.path.join(self.directory, path))
+
+    def mounted_path(self, path: str) -> str | None:
+        """The host's path for a path in a container; None if it is on none of the `mounts`."""
         path = os.path.normpath(os.path.join(self.directory, path))
         for inside in sorted(self.mounts, key=len, reverse=True):
             if f"{path}/".startswith(f"{inside}/"):
                 return os.path.normpath(self.mounts[inside] + path[len(inside) :])
-        return path
+        return None
 
     def edit(self, changes: Changes, *, program: str = "", image: str = "") -> tuple[FileChange, ...]:
         """The file changes that result in these settings, program or image. Nothing is written. Raises Problem."""

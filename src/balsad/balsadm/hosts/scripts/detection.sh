@@ -19,3 +19,10 @@ probe_host() {
         section distribution-unit "$name"; systemctl show -p ExecStart -p EnvironmentFiles -- "$name"
     done
 }
+
+# FILE. k3s and RKE2 also read the YAML files in FILE.d.
+probe_drop_ins() {
+    for path in "$1".d/*.yaml "$1".d/*.yml; do
+        if [ -f "$path" ]; then section drop-in "$path"; show "$path"; fi
+    done
+}

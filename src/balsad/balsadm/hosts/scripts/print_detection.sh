@@ -123,12 +123,12 @@ host_path() {
         /^ *- / { end_item(); sub(/- /, "  ") }
         { rest = $0; sub(/^[^:]*: */, "", rest); sub(/( +#.*|[ \/]+)$/, "", rest) }
         $1 == "name:" { name = rest }
-        $1 == "mountPath:" { mount = rest }
+        $1 == "mountPath:" { mount = rest; has_mounts = 1 }
         $1 == "hostPath:" { is_host = 1 }
         $1 == "path:" && is_host { path = rest; is_host = 0 }
         END {
             end_item()
-            found = kind == "pod" ? inside : "-"
+            found = kind == "pod" && !has_mounts ? inside : "-"
             for (name in paths) {
                 mount = mounts[name]
                 if (length(mount) > length(best) && index(inside "/", mount "/") == 1) {

@@ -26,6 +26,7 @@ class PodSettings(MemberSettings):
     container_index: int = 0
     user: str = ""
     """`UID:GID`, if the pod sets a user."""
+    has_volumes: bool = False
 
     @classmethod
     def parse(cls, manifest: str, text: str) -> Self:
@@ -45,8 +46,23 @@ class PodSettings(MemberSettings):
             environment=environment,
             directory=container.get("workingDir", "/"),
             mounts=_mounts(pod, container),
+            has_volumes=bool(pod.get("volumes") or container.get("volumeMounts")),
             image=str(container.get("image", "")),
         )
+
+    def directories_off_host(self) -> dict[str, str]:
+        """By setting: the data and WAL directories that none of the pod's volumes keeps on the host.
+
+        Raises one of PARSE_ERRORS.
+        """
+        if not self.has_volumes:
+            return {}
+        values = self.values
+        directories = {"data-dir": values.get("data-dir") or f"{values.get('name', 'default')}.etcd"}
+        if values.get("wal-dir"):
+            directories["wal-dir"] = values["wal-dir"]
+        # Only the kubelet knows the value of `$(NAME)`.
+        return {name: path for name, path in directories.items() if "$" not in path and self.mounted_path(path) is None}
 
     @property
     def _prefers_variables(self) -> bool:

@@ -10,13 +10,14 @@ import os
 import re
 import shlex
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
 import yaml
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.hosts.files import START_MARK, exists, kept_path, read_file, without_start_mark
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -55,7 +56,15 @@ class StaticPodSupervisor(ShellSupervisor):
 
     @classmethod
     def detect(cls, scan: Scan) -> list[EtcdServer]:
-        return read_pods(scan.probe)
+        if pods := read_pods(scan.probe):
+            return pods
+        # An old manifest beside an etcd that something else runs is no member.
+        if any(server.peer_urls for server in scan.found):
+            return []
+        absent = _read_absent_pod(scan.probe)
+        if absent is None or not all(cls.has_started(absent, process) for process in scan.processes):
+            return []
+        return [absent]
 
     @classmethod
     def has_started(cls, server: EtcdServer, process: Process) -> bool:
@@ -141,9 +150,7 @@ def read_pods(probe: Probe) -> list[EtcdServer]:
         is_stopped = os.path.dirname(path) != directory
         manifest = f"{directory}/{os.path.basename(path).removesuffix('.stopped')}" if is_stopped else path
         try:
-            settings = PodSettings.parse(manifest, without_start_mark(text))
-            settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
-            pods.setdefault(manifest, describe_server(settings, source=path, manifest=manifest, user=settings.user))
+            pods.setdefault(manifest, _describe_pod(probe, path, manifest, text))
         except PARSE_ERRORS as error:  # also for an API server, which names etcd in its flags
             is_of_etcd = "--listen-peer-urls" in text or os.path.basename(manifest) == "etcd.yaml"
             if is_of_etcd and not isinstance(error, ValueError):  # a valid pod, but it runs another program
@@ -151,6 +158,34 @@ def read_pods(probe: Probe) -> list[EtcdServer]:
                 invalid.append(EtcdServer(name="etcd", endpoints=(), source=path, manifest=manifest, obstacle=obstacle))
     # The kubelet ignores an invalid copy beside a valid manifest.
     return [replace(pod, obstacle=_obstacle(probe, pod, list(pods.values()))) for pod in pods.values()] or invalid
+
+
+def _describe_pod(probe: Probe, path: str, manifest: str, text: str) -> EtcdServer:
+    """The server of the file at `path`, which the kubelet would read as `manifest`. Raises one of PARSE_ERRORS."""
+    settings = PodSettings.parse(manifest, without_start_mark(text))
+    settings = replace(settings, files={**settings.files, **probe.read(settings.config_path)})
+    return describe_server(settings, source=path, manifest=manifest, user=settings.user)
+
+
+def _read_absent_pod(probe: Probe) -> EtcdServer | None:
+    """The member whose manifest an operator has moved away or deleted, with that as its obstacle."""
+    manifest = f"{probe.text('manifests')}/etcd.yaml"
+    files = probe.read(*probe.sections["moved-manifest"])
+    # The section has the file's change time, which a move sets. An older copy may have outdated settings.
+    for path in sorted(files, key=lambda path: probe.text("moved-manifest", path), reverse=True):
+        try:
+            pod = _describe_pod(probe, path, manifest, files[path])
+        except PARSE_ERRORS:  # another file that mentions etcd's flags
+            continue
+        # Not back into the directory: if the data was moved too, etcd would start empty.
+        command = command_line("mv", path, f"{_outside(manifest)}.stopped")
+        obstacle = Problem("manifest-moved", code=REFUSED, path=path, manifest=manifest, command=command)
+        return replace(pod, obstacle=obstacle)
+    if not probe.has("kubeadm-data"):
+        return None
+    command = "grep -rlsI -e --listen-peer-urls /etc /root /home /tmp"
+    obstacle = Problem("manifest-missing", code=REFUSED, manifest=manifest, command=command)
+    return EtcdServer(name="etcd", endpoints=(), source=manifest, manifest=manifest, obstacle=obstacle)
 
 
 def describe_parse_error(path: str, error: Exception) -> dict[str, Any]:
@@ -171,4 +206,16 @@ def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Prob
     state = probe.text("kubelet").split()
     if "LoadState=loaded" in state and "ActiveState=active" not in state:
         return Problem("kubelet-stopped", code=REFUSED, command="systemctl start kubelet")
+    return _volume_obstacle(pod)
+
+
+def _volume_obstacle(pod: EtcdServer) -> Problem | None:
+    """The host may have a directory with the name of the data directory, but the pod does not see it."""
+    assert isinstance(pod.settings, PodSettings)
+    with suppress(*PARSE_ERRORS):  # without its config file it has no known data directory, which is refused too
+        for setting, directory in pod.settings.directories_off_host().items():
+            command = command_line("grep", "-nE", f"{setting}|mountPath|path:", pod.source)
+            return Problem(
+                "data-off-volume", code=REFUSED, path=pod.source, setting=setting, directory=directory, command=command
+            )
     return None

@@ -65,6 +65,7 @@ start_pod() {
     fi
     rm -f "$stopped.new"
     old_pods=$(list_pods)
+    mkdir -p "${manifest%/*}"
     mv "$stopped" "$manifest"
     if grep -q " $start_mark\$" "$manifest" && has_kubelet; then
         kubeconfig=$(kubelet_flag kubeconfig)

@@ -16,14 +16,31 @@ manifests=${manifests:-/etc/kubernetes/manifests}
 probe_manifests() {
     section manifests; echo "$manifests"
     if is_denied "$manifests"; then section denied "$manifests"; fi
+    has_member=''
     for file in "$manifests"/* "${manifests%/*}"/*.stopped; do
         if [ -f "$file" ] && { [ ! -r "$file" ] || grep -q -e etcd -e balsad "$file"; }; then
             section manifest "$file"; show "$file"
+            if grep -q -e -peer-urls "$file"; then has_member=yes; fi
         fi
     done
+    if [ -z "$has_member" ] && [ -d "${manifests%/*}" ]; then probe_moved_manifests; fi
     if [ -z "$kubelet" ] && [ -d "$manifests" ]; then
         section kubelet; systemctl show -p LoadState -p ActiveState kubelet
     fi
+}
+
+# Where operators put a manifest to stop its pod. The kubelet would run it as root, so no other user's file counts.
+probe_moved_manifests() {
+    parent=${manifests%/*}
+    if [ -f "$parent/pki/etcd/server.crt" ] && [ -d /var/lib/etcd/member ]; then section kubeadm-data; fi
+    for file in "$parent"/*etcd* "$parent"/*/*etcd* "$manifests"/.*etcd* "$manifests"/*/*etcd* \
+        /root/etcd*.y*ml* /root/*/etcd*.y*ml* /tmp/etcd*.y*ml* /tmp/*/etcd*.y*ml*; do
+        case $file in *.before-* | *[![:print:]]*) continue ;; esac
+        if [ -L "$file" ] || [ ! -f "$file" ] || [ ! -O "$file" ] || [ ! -O "${file%/*}" ] || [ -L "${file%/*}" ]; then
+            continue
+        fi
+        if head -c 65536 "$file" | grep -q '^ *containers:'; then section moved-manifest "$file"; stat -c %Z "$file"; fi
+    done
 }
 
 has_image() {
