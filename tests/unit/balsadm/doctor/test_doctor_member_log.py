@@ -121,3 +121,13 @@ def test_only_stops_in_quick_succession_are_blamed_on_another_program():
     assert find_repeated_stop([*run, *run]).message_id == "stopped-by-signal"
     assert find_repeated_stop([*yesterday, *run]) is None
     assert find_repeated_stop([*run, *run, STARTING]) is None
+
+
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [("environment-variable", "ETCD_NAME"), ("determined-cluster-version", "3.6"), ("snapshot-file-path", "/d/1.db")],
+)
+def test_a_line_keeps_the_fields_that_name_its_subject(field, value):
+    line = entry("fatal", "failed", stacktrace="main.main", **{field: value})
+
+    assert diagnosis(line).log_line.endswith(f" failed ({field}={value})")

@@ -10,7 +10,7 @@ import pytest
 
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.survey.logs.log_ranking import rank_messages
-from balsad.balsadm.survey.logs.messages import catalogue, found, id_of, may_be_unrelated, nearest, table
+from balsad.balsadm.survey.logs.messages import api_errors, catalogue, find_messages, id_of, may_be_unrelated, nearest
 from balsad.balsadm.texts.en.messages import TEXTS as ENGLISH
 from balsad.balsadm.texts.zh.messages import TEXTS as CHINESE
 from balsad.errors import RequestError, status_text
@@ -79,7 +79,7 @@ def test_each_message_is_explained_in_both_languages_with_the_same_commands() ->
     assert [id for id in wanted if commands(ENGLISH[id]) != commands(CHINESE[id])] == []
 
 
-@pytest.mark.parametrize("error", table(), ids=id_of)
+@pytest.mark.parametrize("error", api_errors(), ids=id_of)
 def test_each_etcd_error_is_recognised_in_every_format(error: type[RequestError]) -> None:
     texts = [
         f"Error: {error.message}",
@@ -88,12 +88,12 @@ def test_each_etcd_error_is_recognised_in_every_format(error: type[RequestError]
         f"E0210 17:32:10.747 storage.go:12] {error.message.removeprefix('etcdserver: ')}\n",
     ]
     for text in texts:
-        assert id_of(error) in [message.id for message in found(text)], text
+        assert id_of(error) in [message.id for message in find_messages(text)], text
 
 
 @pytest.mark.parametrize(("text", "id"), GUIDE)
 def test_the_messages_of_the_guide_are_recognised(text: str, id: str) -> None:
-    assert found(text)[0].id == id
+    assert find_messages(text)[0].id == id
 
 
 FATAL = [
@@ -156,18 +156,18 @@ def test_the_messages_of_the_manual_are_recognised(name: str) -> None:
     cells = re.findall(r"^\| `([^|]+)` \|", manual, re.MULTILINE)
 
     assert len(cells) > 15
-    assert [cell for cell in cells if not found(cell)] == []
+    assert [cell for cell in cells if not find_messages(cell)] == []
 
 
 def test_each_message_in_a_log_is_explained_once() -> None:
     lines = [GUIDE[10][0], GUIDE[11][0], "2021-02-10 17:32:11 I | raft: started", GUIDE[10][0]]
 
-    assert [message.id for message in found("\n".join(lines))] == ["already-bootstrapped", "log-lost"]
+    assert [message.id for message in find_messages("\n".join(lines))] == ["already-bootstrapped", "log-lost"]
 
 
 @pytest.mark.parametrize("text", ["", "started streaming with peer 8e9e05c52164694d", "ready to serve client requests"])
 def test_lines_without_a_problem_are_not_explained(text: str) -> None:
-    assert found(text) == []
+    assert find_messages(text) == []
 
 
 def test_an_unknown_text_suggests_the_nearest() -> None:
@@ -266,7 +266,7 @@ def test_an_orderly_shutdown_is_not_explained_as_a_fault() -> None:
     ],
 )
 def test_only_the_most_specific_cause_in_a_line_is_explained(text: str, id: str) -> None:
-    assert [message.id for message in found(text)] == [id]
+    assert [message.id for message in find_messages(text)] == [id]
 
 
 def log_line(time: str, text: str, level: str = "warn") -> str:
@@ -349,6 +349,6 @@ def test_the_cause_precedes_an_application_that_cannot_reach_etcd() -> None:
     ],
 )
 def test_a_message_of_any_program_is_doubtful_without_a_sign_of_etcd(text: str, is_doubtful: bool) -> None:
-    (message,) = found(text)
+    (message,) = find_messages(text)
 
     assert may_be_unrelated(message, text) is is_doubtful

@@ -1,4 +1,4 @@
-"""What applications log when etcd is the cause, in the syntax of `messages.PHRASES`.
+"""What applications log when etcd is the cause, in the syntax of `etcd_messages.py`.
 
 Source: apisix/cli/etcd.lua and core/config_etcd.lua; patroni/dcs/etcd.py and ha.py; Milvus's sessionutil; k3s's
 pkg/etcd; kube-apiserver's storage factory and health checks.
@@ -83,4 +83,4 @@ APPLICATION_PHRASES: Final[dict[str, tuple[str, ...]]] = {
 }
 
 SYMPTOMS: Final = ("apisix-no-endpoint", "patroni-no-etcd", "milvus-no-etcd", "k3s-no-etcd", "apiserver-no-etcd")
-"""They say that etcd did not respond, and not why."""
+"""These messages say that etcd did not respond, and not why."""

@@ -1,16 +1,8 @@
 """Ranks the known messages of a log, so that the cause of the present failure comes first.
 
 Current messages precede past ones. A message is past if the member has started serving since it was last logged, or if
-it was last logged an hour before the end of the log. Within each of the two groups the order is:
-
-    1. why the member exited
-    2. causes, such as an expired certificate or a full disk
-    3. a slow disk
-    4. symptoms that many causes share, such as a lost peer
-    5. slow or rejected requests
-    6. what a healthy member also logs when it starts or stops
-
-Of two messages with the same rank, the more recent comes first.
+it was last logged an hour before the end of the log. Each of the two groups is ordered by `_Rank`. Of two messages
+with the same rank, the more recent comes first.
 """
 
 from __future__ import annotations
@@ -20,10 +12,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from enum import IntEnum, auto
 from typing import Final
 
 from balsad.balsadm.survey.logs.application_messages import SYMPTOMS
-from balsad.balsadm.survey.logs.messages import GENERIC, SHOWN_MAX, Message, found
+from balsad.balsadm.survey.logs.messages import GENERIC, SHOWN_MAX, Message, find_messages
 
 _PAST_AFTER: Final = timedelta(hours=1)
 _DISTINCT_LINES_MAX: Final = 20_000
@@ -31,7 +24,7 @@ _DISTINCT_LINES_MAX: Final = 20_000
 _LINE_CHARACTERS_MAX: Final = 20_000
 
 _FATAL: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE)
-"""In a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
+"""A fatal line: in a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
 _NOT_STARTED: Final = re.compile(
     r"failed to verify flags|flag provided but not defined|invalid (boolean )?value .* for "
 )
@@ -58,124 +51,207 @@ _EXITS: Final = frozenset({"member-removed", "out-of-memory", "unit-not-started"
 """These end the process without a fatal line."""
 _ALARMS: Final = frozenset({"no-space", "data-inconsistent", "corrupt"})
 """These last until they are disarmed, however long ago they were logged."""
-_RANKS: Final = {
-    "disk-slow": 3,
-    **dict.fromkeys(("peer-lost", "peer-overloaded", "connection-refused", "certificate-refused", "plain-for-tls"), 4),
-    **dict.fromkeys(("no-leader", "leader-changed", "not-published", "health-false", "endpoint-unhealthy"), 4),
-    **dict.fromkeys(("deadline-exceeded", "request-timed-out", "canceled", "stopped", "unit-timeout"), 4),
-    **dict.fromkeys(("timeout-due-to-leader-fail", "timeout-due-to-connection-lost", "timeout-wait-applied-index"), 4),
-    **dict.fromkeys(SYMPTOMS, 4),
-    **dict.fromkeys(("invalid-auth-token", "key-not-found", "watch-canceled", "watch-compacted"), 5),
-    **dict.fromkeys(("apply-slow", "read-slow", "many-watches", "compacted", "lease-not-found"), 5),
-    **dict.fromkeys(("schema-undetected", "flags-ignored", _SIGNALLED), 6),
+
+
+class _Rank(IntEnum):
+    """How much a message says about a failure, the most telling first."""
+
+    EXIT = auto()
+    """Why the member exited."""
+    CAUSE = auto()
+    """Such as an expired certificate or a full disk: every message that `_IDS_BY_RANK` does not list."""
+    SLOW_DISK = auto()
+    SYMPTOM = auto()
+    """What many causes share, such as a lost peer."""
+    REQUEST = auto()
+    """A slow or rejected request."""
+    ROUTINE = auto()
+    """What a healthy member also logs when it starts or stops."""
+
+
+_IDS_BY_RANK: Final = {
+    _Rank.SLOW_DISK: {"disk-slow"},
+    _Rank.SYMPTOM: {
+        "peer-lost",
+        "peer-overloaded",
+        "connection-refused",
+        "certificate-refused",
+        "plain-for-tls",
+        "no-leader",
+        "leader-changed",
+        "not-published",
+        "health-false",
+        "endpoint-unhealthy",
+        "deadline-exceeded",
+        "request-timed-out",
+        "canceled",
+        "stopped",
+        "unit-timeout",
+        "timeout-due-to-leader-fail",
+        "timeout-due-to-connection-lost",
+        "timeout-wait-applied-index",
+        *SYMPTOMS,
+    },
+    _Rank.REQUEST: {
+        "invalid-auth-token",
+        "key-not-found",
+        "watch-canceled",
+        "watch-compacted",
+        "apply-slow",
+        "read-slow",
+        "many-watches",
+        "compacted",
+        "lease-not-found",
+    },
+    _Rank.ROUTINE: {"schema-undetected", "flags-ignored", _SIGNALLED},
 }
 
 
 @dataclass(slots=True)
 class LoggedMessage:
-    """A known message, and when the log last has it."""
+    """A known message, and its last occurrence in the log."""
 
     message: Message
-    position: tuple[int, int] = (0, 0)
-    """Of its last occurrence: the number of lines after it, and its place in the line."""
+    line: str = ""
     last_seen: datetime | None = None
+    """None if the line has no time."""
     is_past: bool = False
     is_exit: bool = False
     count: int = 0
 
-    def sort_key(self) -> tuple[bool, int, tuple[int, int]]:
-        return self.is_past, 1 if self.is_exit else _RANKS.get(self.message.id, 2), self.position
-
-
-def rank_messages(text: str) -> list[LoggedMessage]:
-    """The most important known messages of a log, or of one message that may be wrapped over several lines."""
-    logged: dict[str, LoggedMessage] = {}
-    end: datetime | None = None
-    has_started_since = False
-    for lines_after, (line, messages) in enumerate(_search_backwards(text)):
-        end = end or _parse_time(line)
-        for place, message in enumerate(messages):
-            is_exit = message.id in _EXITS or bool(_FATAL.search(line))
-            if message.id not in logged:
-                time = _parse_time(line)
-                is_old = bool(time and end and end - time > _PAST_AFTER) and not is_exit and message.id not in _ALARMS
-                logged[message.id] = LoggedMessage(message, (lines_after, place), time, has_started_since or is_old)
-            entry = logged[message.id]
-            entry.count += 1
-            if is_exit and entry.is_past == has_started_since:  # an exit of an earlier run does not explain this one
-                entry.is_exit = True
-        has_started_since |= _SERVING in line
-    if not logged and len(text) <= _LINE_CHARACTERS_MAX:
-        return [LoggedMessage(message, count=1) for message in found(text)]
-    # A generic fatal line adds nothing to a specific one, as when Go's panic repeats a part of the log's line.
-    exits = [entry for entry in logged.values() if entry.is_exit and entry.message.id not in GENERIC]
-    explained = {entry.is_past for entry in exits}
-    entries = [entry for entry in logged.values() if entry.message.id not in GENERIC or entry.is_past not in explained]
-    return sorted(entries, key=LoggedMessage.sort_key)[:SHOWN_MAX]
+    @property
+    def rank(self) -> _Rank:
+        if self.is_exit:
+            return _Rank.EXIT
+        for rank, message_ids in _IDS_BY_RANK.items():
+            if self.message.id in message_ids:
+                return rank
+        return _Rank.CAUSE
 
 
 @dataclass(frozen=True, slots=True)
 class LoggedError:
+    """The line that best explains why a member does not serve."""
+
     line: str
-    message_id: str
-    """Empty for an unknown message."""
+    message_id: str | None
+    """None if the line has no known message."""
     is_fatal: bool
+
+
+def rank_messages(text: str) -> list[LoggedMessage]:
+    """The most important known messages of a log, or of one message that may be wrapped over several lines."""
+    entries = _collect_messages(text)
+    if not entries and len(text) <= _LINE_CHARACTERS_MAX:
+        return [LoggedMessage(message, text, count=1) for message in find_messages(text)]
+    informative = [entry for entry in entries if not _is_redundant(entry, entries)]
+    informative.sort(key=lambda entry: (entry.is_past, entry.rank))  # stable, so the more recent stays first
+    return informative[:SHOWN_MAX]
+
+
+def _collect_messages(text: str) -> list[LoggedMessage]:
+    """One entry for each known message of a log, the most recent first."""
+    entries: dict[str, LoggedMessage] = {}
+    log_end: datetime | None = None
+    has_served_since = False
+    for line, messages in _search_backwards(text):
+        log_end = log_end or _parse_time(line)
+        for message in messages:
+            is_exit = message.id in _EXITS or bool(_FATAL.search(line))
+            entry = entries.get(message.id)
+            if entry is None:
+                entry = entries[message.id] = LoggedMessage(message, line, _parse_time(line), is_exit=is_exit)
+                entry.is_past = has_served_since or _has_aged(entry, log_end)
+            elif is_exit and entry.is_past == has_served_since:  # an exit of an earlier run does not explain this one
+                entry.is_exit = True
+            entry.count += 1
+        if _SERVING in line:
+            has_served_since = True
+    return list(entries.values())
+
+
+def _has_aged(entry: LoggedMessage, log_end: datetime | None) -> bool:
+    """Whether a message is too old to describe the present. An exit and an alarm never are."""
+    if entry.is_exit or entry.message.id in _ALARMS:
+        return False
+    if entry.last_seen is None or log_end is None:
+        return False
+    return log_end - entry.last_seen > _PAST_AFTER
+
+
+def _is_redundant(entry: LoggedMessage, entries: Sequence[LoggedMessage]) -> bool:
+    """Whether it is a generic fatal message, and a specific one explains the same exit."""
+    if entry.message.id not in GENERIC:
+        return False
+    exits = [other for other in entries if other.is_exit and other.is_past == entry.is_past]
+    return any(other.message.id not in GENERIC for other in exits)
 
 
 def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | None:
     """Why the member has exited since it last served; for one that runs, its most important message since its start."""
-    current: list[str] = []
+    recent: list[str] = []
     for line, messages in _search_backwards("\n".join(lines)):
         if _SERVING in line or (is_running and _STARTING.search(line)):
             break
         if _FATAL.search(line) or _NOT_STARTED.search(line) or any(message.id in _EXITS for message in messages):
-            return LoggedError(line, messages[-1].id if messages else "", is_fatal=True)
-        current.insert(0, line)
-    if sum(_PROBED in line for line in current) <= _PROBES_MAX:
-        current = [line for line in current if _PROBED not in line]
-    for entry in rank_messages("\n".join(current))[:1] if is_running else ():
-        if not entry.is_past and _RANKS.get(entry.message.id, 2) < 5:
-            return LoggedError(current[-1 - entry.position[0]], entry.message.id, is_fatal=False)
-    return None
+            # Go wraps errors from the left, so the last message of a line is the cause.
+            return LoggedError(line, messages[-1].id if messages else None, is_fatal=True)
+        recent.insert(0, line)
+    return _find_main_warning(recent) if is_running else None
+
+
+def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:
+    """The most important current message, if it can explain why a running member does not serve."""
+    if sum(_PROBED in line for line in lines) <= _PROBES_MAX:
+        lines = [line for line in lines if _PROBED not in line]
+    ranked = rank_messages("\n".join(lines))
+    if not ranked:
+        return None
+    first = ranked[0]
+    if first.is_past or first.rank in (_Rank.REQUEST, _Rank.ROUTINE):
+        return None
+    return LoggedError(first.line, first.message.id, is_fatal=False)
 
 
 def find_repeated_stop(lines: Sequence[str]) -> LoggedError | None:
-    """For a member that is down: the last line about a signal, if one has also ended the run just before."""
+    """Find the sign that another program keeps stopping a member: signals have ended two runs in quick succession."""
     stops: list[str] = []
     for line, messages in _search_backwards("\n".join(lines)):
-        if not stops and _STARTING.search(line):
+        if not stops and _STARTING.search(line):  # no signal has ended the last run
             return None
-        stops += [line for message in messages if message.id == _SIGNALLED]
-    times = [time for line in stops[:2] if (time := _parse_time(line))]
-    if len(times) < 2 or times[0] - times[1] > _REPEATED_WITHIN:
+        if any(message.id == _SIGNALLED for message in messages):
+            stops.append(line)
+    if len(stops) < 2:
         return None
-    return LoggedError(stops[0], _SIGNALLED, is_fatal=False)
+    last, previous = stops[:2]
+    last_at, previous_at = _parse_time(last), _parse_time(previous)
+    if last_at is None or previous_at is None or last_at - previous_at > _REPEATED_WITHIN:
+        return None
+    return LoggedError(last, _SIGNALLED, is_fatal=False)
 
 
 def _search_backwards(text: str) -> Iterator[tuple[str, list[Message]]]:
-    """Each line with its messages, last line first. Lines that differ only in their numbers are searched once.
-
-    A panic that only repeats a fatal line is replaced by an empty line.
-    """
-    searched: dict[str, list[Message]] = {}
+    """Each line with its messages, last line first. A panic that only repeats a fatal line is left out."""
+    messages_by_shape: dict[str, list[Message]] = {}
     lines = text.splitlines()
     for number in reversed(range(len(lines))):
         line = lines[number][:_LINE_CHARACTERS_MAX]
         if "panic: " in line and _repeats_fatal_line(line, lines[max(0, number - _TRACE_LINES_MAX) : number]):
-            yield "", []
             continue
-        shape = line.translate(_WITHOUT_DIGITS)
-        if shape not in searched and (len(searched) < _DISTINCT_LINES_MAX or _FATAL.search(line)):
-            searched[shape] = [] if _HARMLESS.search(line) else found(line)
-        yield line, searched.get(shape, [])
+        shape = line.translate(_WITHOUT_DIGITS)  # lines that differ only in their numbers are searched once
+        is_within_limit = len(messages_by_shape) < _DISTINCT_LINES_MAX
+        if shape not in messages_by_shape and (is_within_limit or _FATAL.search(line)):
+            messages_by_shape[shape] = [] if _HARMLESS.search(line) else find_messages(line)
+        yield line, messages_by_shape.get(shape, [])
 
 
 def _repeats_fatal_line(line: str, earlier: Sequence[str]) -> bool:
-    """Go's panic repeats the message of a fatal line without its error, which is the part that names the cause."""
+    """Whether the line is a Go panic with the message of an earlier fatal line. Only that line has the cause."""
     panic = _GO_PANIC.search(line)
-    return panic is not None and any(
-        panic[1] in other and _FATAL.search(other) and not _GO_PANIC.search(other) for other in earlier
-    )
+    if panic is None:
+        return False
+    message = panic[1]
+    return any(message in other and _FATAL.search(other) and not _GO_PANIC.search(other) for other in earlier)
 
 
 def _parse_time(line: str) -> datetime | None:
