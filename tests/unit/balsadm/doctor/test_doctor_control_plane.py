@@ -95,14 +95,15 @@ def configure(manifest, *, advertised, kubeconfigs, certificate):
 
 @pytest.fixture
 def old_address_is_lost(monkeypatch):
-    create_server = socket.create_server
+    """As with ip_nonlocal_bind: the address can be bound, but has no route."""
+    connect = socket.socket.connect
 
-    def create_unless_lost(address, **options):
+    def connect_unless_lost(self, address):
         if address[0] == OLD:
-            raise OSError(errno.EADDRNOTAVAIL, "lost")
-        return create_server(address, **options)
+            raise OSError(errno.ENETUNREACH, "lost")
+        connect(self, address)
 
-    monkeypatch.setattr(socket, "create_server", create_unless_lost)
+    monkeypatch.setattr(socket.socket, "connect", connect_unless_lost)
 
 
 @pytest.mark.usefixtures("old_address_is_lost")

@@ -5,13 +5,13 @@ A host needs a POSIX `sh` and BusyBox's tools. An ssh user other than root becom
 
 from __future__ import annotations
 
-import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
+from balsad.balsadm.base.local_address import is_local_address
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
@@ -136,19 +136,4 @@ class SshTransport(Transport):
 
 def ssh_to(address: str) -> str:
     """The name for ssh of the machine at an address; empty if it is this one, or one of its containers."""
-    return "" if routes.is_local_container(address) or _is_here(address) else address
-
-
-def _is_here(address: str) -> bool:
-    """Whether an address is this machine's: only then a socket can be bound to it, and has a route to itself.
-
-    The first is not enough where keepalived runs: ip_nonlocal_bind lets any address be bound. Nothing is sent.
-    """
-    try:
-        family, kind, protocol, _, place = socket.getaddrinfo(address, 0, type=socket.SOCK_DGRAM)[0]
-        with socket.socket(family, kind, protocol) as test:
-            test.bind(place)
-            test.connect(test.getsockname())
-            return True
-    except OSError:
-        return False
+    return "" if routes.is_local_container(address) or is_local_address(address) else address
