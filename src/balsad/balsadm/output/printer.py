@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, Protocol
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
@@ -208,9 +208,8 @@ class Output:
                 self.line("    " + redact(self.text.otherwise(finding.facts, otherwise)))
             for symptom in finding.symptoms:
                 self._record(symptom, cause={"id": finding.id, "about": finding.about})
-                facts = {name: value for name, value in symptom.facts.items() if name != "situation"}
-                text = self.text.finding(symptom.id, printable(symptom.about, keep=""), facts)
-                self.line(f"    - {redact(without_advice(text))}")
+                text = self.text.symptom(symptom.id, printable(symptom.about, keep=""), symptom.facts)
+                self.line(f"    - {redact(text)}")
 
     def _record(self, finding: Finding, **more: object) -> tuple[str, str]:
         """Add a finding to the JSON object. Returns its remedy and its fallback, for the selected cluster."""

@@ -27,10 +27,11 @@ from balsad.balsadm.ui.layout import (
 )
 from balsad.balsadm.ui.markup import Child, Markup, hidden, join, link, plain, tag
 from balsad.balsadm.ui.permitted import permitted
+from balsad.balsadm.ui.unconfirmed import unconfirmed_page
 from balsad.balsadm.ui.values import FORMS, block, difference, forms_of, reformatting
 from balsad.balsadm.ui.visit import Opened, Page, Visit
 from balsad.client.messages import KeyValue
-from balsad.errors import PermissionDeniedError
+from balsad.errors import PermissionDeniedError, RequestError
 
 VERSIONS: Final = 20
 VERSIONS_MAX: Final = 100
@@ -41,13 +42,15 @@ async def page(visit: Visit) -> Page:
     if not key:
         return titled(visit.texts("ui.no-page"), status=404)
     try:
-        return await _read(visit, key, when)
+        opened, refused = await visit.open(when, key)
+        return await _read(visit, key, when, opened, refused)
     except PermissionDeniedError as error:
         return Page(plain(key), join(key_head(visit, key), await permitted(visit, error, "/keys")))
+    except RequestError as error:
+        return await unconfirmed_page(visit, error, key, lambda opened: _read(visit, key, when, opened))
 
 
-async def _read(visit: Visit, key: bytes, when: str) -> Page:
-    opened, refused = await visit.open(when, key)
+async def _read(visit: Visit, key: bytes, when: str, opened: Opened | None, refused: str = "") -> Page:
     texts = visit.texts
     form = tag(
         "form",

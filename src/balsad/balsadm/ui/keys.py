@@ -13,8 +13,9 @@ from balsad.balsadm.ui.layout import crumbs, grouped, notice, past, prefix_field
 from balsad.balsadm.ui.listing import Entry, Listing
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, tag
 from balsad.balsadm.ui.permitted import permitted
+from balsad.balsadm.ui.unconfirmed import unconfirmed_page
 from balsad.balsadm.ui.visit import SOON_S, Opened, Page, Visit
-from balsad.errors import PermissionDeniedError
+from balsad.errors import PermissionDeniedError, RequestError
 
 OLD_S: Final = 5
 MANY_KEYS: Final = 200_000
@@ -34,6 +35,8 @@ async def page(visit: Visit) -> Page:
         return await _browse(visit, prefix, opened)
     except PermissionDeniedError as error:
         return await _framed(visit, prefix, when, await permitted(visit, error, "/keys"))
+    except RequestError as error:
+        return await unconfirmed_page(visit, error, prefix, lambda opened: _browse(visit, prefix, opened))
 
 
 async def _browse(visit: Visit, prefix: bytes, opened: Opened | None) -> Page:

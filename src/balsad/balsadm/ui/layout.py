@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
@@ -131,7 +130,7 @@ def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Mar
         [
             tag(
                 "p",
-                sentence(without_advice(texts.finding(symptom["id"], symptom["about"], symptom["facts"]))),
+                sentence(texts.symptom(symptom["id"], symptom["about"], symptom["facts"])),
                 class_="otherwise",
             )
             for symptom in symptoms

@@ -16,6 +16,7 @@ from balsad.balsadm.texts import LANGUAGES, Texts, accepted_language
 from balsad.balsadm.ui.access import Sessions, Token, is_own_name, is_own_origin
 from balsad.balsadm.ui.layout import HEADERS, field, notice, sub, titled, whole
 from balsad.balsadm.ui.markup import Query, join, sentence, tag
+from balsad.balsadm.ui.unconfirmed import may_lack_quorum
 from balsad.balsadm.ui.visit import AuditLog, DataSource, Page, Visit
 from balsad.balsadm.ui.visitor import Visitor
 from balsad.balsadm.ui.words import SuppliedTexts, Words
@@ -225,6 +226,7 @@ class Site:
 
     def _failed(self, error: Exception, texts: Texts, visitor: Visitor | None) -> Page:
         status = 400
+        hint = sub(tag("a", texts("ui.needs-quorum"), href="/")) if may_lack_quorum(error) else None
         if isinstance(error, RequestError):
             client = None if visitor is None else visitor.client
             endpoints = [] if client is None else client.endpoints
@@ -236,7 +238,9 @@ class Site:
         else:
             _log.error("a page failed", exc_info=error)
             text, status = texts("ui.broken"), 500
-        return titled(texts("ui.failed"), tag("p", sentence(text), class_="notice bad", role="alert"), status=status)
+        return titled(
+            texts("ui.failed"), tag("p", sentence(text), class_="notice bad", role="alert"), hint, status=status
+        )
 
 
 @cache

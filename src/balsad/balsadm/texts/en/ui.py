@@ -40,6 +40,8 @@ TEXTS: Final[dict[str, str]] = {
     "ui.no-page": "Page not found",
     "ui.go-on": "Continue",
     "ui.failed": "The request failed",
+    "ui.needs-quorum": "This page needs a quorum. See the Overview for the cluster's state.",
+    "ui.unconfirmed": "No quorum has confirmed this read, so these are the current keys of one member. They may be out of date. The Overview shows the cluster's state.",
     "ui.broken": "Internal error. See the terminal or the member's log for details.",
     "ui.log-in": "Log in",
     "ui.log-in-how": "Enter the name and password of a user of this etcd cluster.",

@@ -40,6 +40,8 @@ TEXTS: Final[dict[str, str]] = {
     "ui.no-page": "没有此页面",
     "ui.go-on": "继续",
     "ui.failed": "操作未成功",
+    "ui.needs-quorum": "此页面需要多数派。请在概览页查看集群状态。",
+    "ui.unconfirmed": "此次读取未得到多数派确认，因此这里显示的是单个成员当前的键，可能已过时。集群状态见概览页。",
     "ui.broken": "balsadm 自身出错。详情见终端或成员日志。",
     "ui.log-in": "登录",
     "ui.log-in-how": "使用此 etcd 集群的用户。",
