@@ -251,3 +251,20 @@ def test_a_distribution_is_recognized_before_an_unused_unit(distribution: str) -
     assert run_script("stop").returncode == 1
     sh("systemctl start etcd")  # now it is the distribution's external datastore
     assert inspect().require_control(Task.RESTORE).data_dir == "/srv/etcd"
+
+
+def test_a_moved_manifest_is_found_and_handed_over() -> None:
+    install({"/etc/kubernetes/paused/etcd.yaml": POD})
+    problem = inspect().problem
+    assert problem.id == "manifest-moved"
+
+    sh(problem.facts["command"])
+
+    assert inspect().require_control(Task.RESTART).manifest == MANIFEST
+
+
+def test_a_data_directory_on_no_volume_is_refused() -> None:
+    install({MANIFEST: POD.replace("--data-dir=/var/lib/etcd", "--data-dir=/var/lib/etcd-restored")})
+
+    assert inspect().problem.id == "data-off-volume"
+    assert run_script("stop").returncode == 1

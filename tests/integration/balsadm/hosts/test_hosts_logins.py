@@ -8,9 +8,10 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin
 from balsad.balsadm.hosts.transport.interface import LOGIN, HostUnreachable
 from balsad.balsadm.hosts.transport.logins import JumpError, refusal_of
-from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
 from balsad.balsadm.hosts.transport.ssh_config import SshDestination, accounts
 from balsad.balsadm.hosts.transport.ssh_master import LoginError
+from balsad.balsadm.hosts.transport.trial_logins import REFUSAL_S, TrialLogins
 
 HOST = SshDestination(
     account=accounts()[-1], user="ops", hostname="host", port="2222", proxy="", name="m1", options=(), settings={}
@@ -58,3 +59,39 @@ def test_printed_commands_use_the_alias_and_give_sudo_a_terminal(monkeypatch):
 def test_only_settings_that_ssh_has_reported_are_overridden():
     assert HOST.overrides == []
     assert replace(HOST, settings={"remotecommand": "bash -l", "stdinnull": "no"}).overrides == ["-oRemoteCommand=none"]
+
+
+def test_sudo_counts_a_wrong_password_once(tmp_path, monkeypatch):
+    """Like sudo with pam_faillock, this one also counts the end of its input."""
+    attempt = f'printf %s "$4" >&2; read -r answer; [ "$answer" != right ] || exit 0; echo >> {tmp_path}/failures'
+    (tmp_path / "sudo").write_text(f"#!/bin/sh\n{attempt}\n{attempt}\nexit 1\n")
+    (tmp_path / "sudo").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    with pytest.raises(HostFailed):
+        Machine("", "m1").run(LOGIN.call("test_sudo", sudo_password="wrong"))
+    Machine("", "m1").run(LOGIN.call("test_sudo", sudo_password="right"))
+
+    assert (tmp_path / "failures").read_text() == "\n"
+
+
+@pytest.mark.parametrize(
+    ("names", "reason", "tried"),
+    [
+        ("aaa", "ops@{}: Permission denied (publickey).", "a"),
+        ("abc", "ops@{}: Permission denied (publickey).", "abc"),
+        ("abc", "ops@bastion: Permission denied (publickey).", "a"),
+        ("aaa", "No route to host", "aaa"),
+    ],
+)
+def test_a_refused_login_is_repeated_only_after_a_while(names, reason, tried):
+    now, attempts = [0.0], []
+    trials = TrialLogins(lambda: now[0])
+    for now[0] in (0.0, REFUSAL_S):
+        for name in names:
+            destination = replace(HOST, hostname=name, proxy="ssh bastion", settings={"proxycommand": "ssh bastion"})
+            with pytest.raises(LoginError), trials.attempt(destination):
+                attempts.append(name)
+                raise LoginError(destination, reason.format(name))
+
+    assert "".join(attempts) == 2 * tried

@@ -3,6 +3,7 @@
 import os
 import shutil
 import subprocess
+import sys
 import tarfile
 from pathlib import Path
 
@@ -87,3 +88,20 @@ def test_data_that_a_pods_user_cannot_read_is_not_taken_for_missing(tmp_path):
 
     (tmp_path / "member").rmdir()
     assert (done.returncode, done.stderr.split(b":")[0]) == (1, b"./member"), done.stderr
+
+
+def test_the_install_script_imports_nothing_from_the_current_directory(tmp_path):
+    """It runs on a copy that installs below `tmp_path`, with a Python that ends it at the first installation step."""
+    installer = Path(__file__).parents[4] / "tools/balsadm_package/install"
+    (tmp_path / "install").write_text(installer.read_text().replace("/opt/balsadm", f"{tmp_path}/home"))
+    for module in ("ensurepip", "ssl", "venv"):
+        (tmp_path / f"{module}.py").write_text("open('imported', 'w')")
+    python = f'case $* in *--clear*) touch reached; {sys.executable} "$@" --help; exit 1 ;; esac; {sys.executable} "$@"'
+    for name, body in {"id": "echo 0", "python": python}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{body}\n")
+        (tmp_path / name).chmod(0o755)
+
+    subprocess.run(["sh", "install", "python"], cwd=tmp_path, env={"PATH": f"{tmp_path}:/usr/bin:/bin"})
+
+    assert (tmp_path / "reached").exists()
+    assert not (tmp_path / "imported").exists()
