@@ -34,7 +34,7 @@ probe_moved_manifests() {
     parent=${manifests%/*}
     if [ -f "$parent/pki/etcd/server.crt" ] && [ -d /var/lib/etcd/member ]; then section kubeadm-data; fi
     for file in "$parent"/*etcd* "$parent"/*/*etcd* "$manifests"/.*etcd* "$manifests"/*/*etcd* \
-        /root/etcd*.y*ml* /root/*/etcd*.y*ml* /tmp/etcd*.y*ml* /tmp/*/etcd*.y*ml*; do
+        ~root/etcd*.y*ml* ~root/*/etcd*.y*ml* /tmp/etcd*.y*ml* /tmp/*/etcd*.y*ml*; do
         case $file in *.before-* | *[![:print:]]*) continue ;; esac
         if [ -L "$file" ] || [ ! -f "$file" ] || [ ! -O "$file" ] || [ ! -O "${file%/*}" ] || [ -L "${file%/*}" ]; then
             continue
