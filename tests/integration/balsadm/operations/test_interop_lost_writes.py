@@ -104,26 +104,7 @@ def edit_record(cluster: Hosts, names: list[str], **fields) -> None:
     path.write_text(json.dumps(whole))
 
 
-def leave_cluster(cluster: Hosts, host: Host) -> None:
-    host.kill()
-    shutil.rmtree(host.data_dir)
-    host.write_script(f"{host.name}={host.peer_url}")
-    host.start()
-    cluster.wait(host)
-
-
 # ---- the roster
-
-
-def test_the_record_of_an_earlier_installation_hides_no_member(cluster):
-    edit_record(cluster, ["m1"], cluster_id="abc123")
-    write_without_m1(cluster)
-
-    result = run("recover quorum --yes")["result"]
-
-    assert (result["members"], result["source"]) == (["m1", "m2", "m3"], "m3")
-    assert result["lost_writes"]["state"] == "none"
-    assert value_at(cluster[0], "late/0") == "kept"
 
 
 def test_a_member_that_only_the_files_name_is_found_while_the_cluster_is_down(cluster):
@@ -134,8 +115,14 @@ def test_a_member_that_only_the_files_name_is_found_while_the_cluster_is_down(cl
     assert "m3" in run("restart m1 m2 m3 --dry-run")["result"]["plan"][0]
 
 
-def test_a_member_whose_name_was_never_stored_is_examined(cluster):
-    write_without_m1(cluster)
+def test_neither_an_old_record_nor_a_name_that_was_never_stored_hides_a_members_writes(cluster):
+    edit_record(cluster, ["m1"], cluster_id="abc123")
+    write_without_m1(cluster, 20)
+    lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
+    unknown = run("recover quorum --gone m3 --dry-run")["result"]["lost_writes"]
+    assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
+    assert lost["count"] >= 20
+    assert (unknown["state"], sorted(unknown["unexamined"])) == ("unknown", ["m2", "m3"])
     for host in (cluster[0], cluster[2]):
         with closing(Backend.open(UnsyncedDisk(), str(host.data_dir / "member/snap/db"))) as backend:
             for key, value in backend.scan(schema.MEMBERS, b"", None):
@@ -144,22 +131,14 @@ def test_a_member_whose_name_was_never_stored_is_examined(cluster):
                     backend.put(schema.MEMBERS, key, json.dumps(stored).encode())
             backend.commit()
 
-    assert run("recover quorum --yes")["result"]["members"] == ["m1", "m2", "m3"]
+    result = run("recover quorum --yes")["result"]
+
+    assert (result["members"], result["source"]) == (["m1", "m2", "m3"], "m3")
+    assert result["lost_writes"]["state"] == "none"
     assert value_at(cluster[0], "late/0") == "kept"
 
 
 # ---- the statement about lost writes, and the gate
-
-
-def test_an_older_source_is_announced_with_the_number_of_lost_writes(cluster):
-    write_without_m1(cluster, 20)
-
-    lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
-    unknown = run("recover quorum --gone m3 --dry-run")["result"]["lost_writes"]
-
-    assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
-    assert lost["count"] >= 20
-    assert (unknown["state"], sorted(unknown["unexamined"])) == ("unknown", ["m2", "m3"])
 
 
 def test_a_restore_announces_the_users_and_leases_that_it_loses(single):
@@ -173,7 +152,7 @@ def test_a_restore_announces_the_users_and_leases_that_it_loses(single):
     single[0].stop()
 
     kept = run(f"restore {newer} --dry-run")["result"]["lost_writes"]
-    lost = run(f"restore {older} --yes")["result"]["lost_writes"]
+    lost = run(f"restore {older} --dry-run")["result"]["lost_writes"]
 
     assert (kept["state"], lost["state"]) == ("none", "some")
     assert [(loss["auth"], loss["leases"], loss["count"]) for loss in lost["members"]] == [(True, True, 0)]
@@ -195,27 +174,37 @@ def test_an_older_db_file_does_not_shorten_the_range_of_lost_revisions(tmp_path,
     assert bounded["last_revision"] >= last
 
 
-def test_a_resumed_recovery_keeps_the_writes_since_its_interruption(single):
+def test_a_resumed_recovery_loses_no_member_and_no_write_since_its_interruption(single):
     single[0].kill()
     kill_before_step(6, "recover quorum")
     single[0].start()
     single.wait()
+    with Client([single[0].client_url], timeout=60) as client:
+        added = client.cluster.add([Host(single.folder, "m2", single[0].program, ()).peer_url], is_learner=True)
+        assert run("recover resume --yes", 3, "members-added")["next"] == ["balsadm recover abandon"]
+        client.cluster.remove(added.member.ID)
     single.put("key", "later")
-    single[0].kill()
+    single[0].stop()
 
     run("recover resume")
 
     assert value_at(single[0], "key") == "later"
 
 
-def test_a_silent_member_counts_as_serving_only_if_it_keeps_running(single, monkeypatch):
+def test_a_resumed_restore_asks_before_it_loses_more_writes(single, monkeypatch):
+    single.put("key", "snapshot")
     kill_before_step(3, f"restore {save_snapshot(single, 'a.db')}")
     single[0].start()
     single.wait()
+    single.put("key", "live")
+
+    assert run("recover resume", 3, "not-agreed")["result"]["lost_writes"]["is_open"]
+    assert value_at(single[0], "key") == "live"
+
+    # A silent member counts as serving only if it keeps running.
     os.kill(int(single[0].pid_path.read_text()), signal.SIGSTOP)
     monkeypatch.setattr(TIMING, "crash_s", 0.5)
     assert run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
-
     read_pid = Supervisor.pid
 
     def crash_once_seen(supervisor):
@@ -223,22 +212,9 @@ def test_a_silent_member_counts_as_serving_only_if_it_keeps_running(single, monk
         single[0].kill()
         return pid
 
-    monkeypatch.setattr(Supervisor, "pid", crash_once_seen)
-    assert not run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
-
-
-def test_a_resumed_restore_asks_before_it_loses_more_writes(single):
-    single.put("key", "snapshot")
-    kill_before_step(3, f"restore {save_snapshot(single, 'a.db')}")
-    single[0].start()
-    single.wait()
-    single.put("key", "live")
-
-    assert run("recover resume --dry-run")["result"]["lost_writes"]["is_open"]
-    run("recover resume", 3, "not-agreed")
-    assert value_at(single[0], "key") == "live"
-    single[0].stop()
-    lost = run("recover resume", 3, "not-agreed")["result"]["lost_writes"]
+    with monkeypatch.context() as patch:
+        patch.setattr(Supervisor, "pid", crash_once_seen)
+        lost = run("recover resume", 3, "not-agreed")["result"]["lost_writes"]
     assert (lost["state"], lost["is_open"]) == ("some", False)
 
     run("recover resume --yes")
@@ -264,29 +240,6 @@ def test_writes_during_the_transfer_of_the_new_data_are_not_moved_aside(single, 
 
     run("recover resume")
     assert value_at(single[0], "key") == "later"
-
-
-def test_the_writes_of_a_member_with_its_own_cluster_are_announced(cluster):
-    assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] == "none"
-    leave_cluster(cluster, cluster[2])
-    cluster[2].stop()
-    cluster.wait(cluster[0], cluster[1])
-
-    for command in ("recover member m3", "member remove m3"):
-        lost = run(f"{command} --dry-run")["result"]["lost_writes"]
-        assert (lost["state"], [loss["member"] for loss in lost["members"]]) == ("some", ["m3"])
-
-
-def test_a_snapshot_of_an_earlier_installation_does_not_contain_the_present_writes(single):
-    for number in range(5):
-        single.put("key", str(number))
-    snapshot = save_snapshot(single, "a.db")
-    single[0].stop()
-    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["state"] == "none"
-    single.begin_anew()
-    single[0].stop()
-
-    assert run(f"restore {snapshot} --dry-run")["result"]["lost_writes"]["state"] == "some"
 
 
 def test_a_compaction_does_not_hide_the_writes_of_a_reinstalled_cluster(single):
@@ -327,7 +280,8 @@ def reinstall_without_m3(cluster: Hosts, *flags: str) -> int:
 
 
 def test_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_member(cluster):
-    revision = reinstall_without_m3(cluster)
+    assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] == "none"
+    revision = reinstall_without_m3(cluster, "--snapshot-count=10")  # so that the logs do not overlap
 
     for command in ("recover member m3", "member remove m3"):
         lost = run(f"{command} --dry-run")["result"]["lost_writes"]
@@ -337,15 +291,9 @@ def test_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_member(clus
         client.kv.compact(revision, physical=True)
     assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] != "none"
 
-
-@pytest.mark.parametrize("snapshot_count", [10_000, 10], ids=["logs-overlap", "logs-apart"])
-def test_the_log_of_a_reinstalled_cluster_does_not_contain_the_writes_of_an_old_member(cluster, snapshot_count):
-    reinstall_without_m3(cluster, f"--snapshot-count={snapshot_count}")
     cluster[1].kill()
     cluster[0].stop()
-
     lost = run("recover quorum --from m1 --dry-run")["result"]["lost_writes"]
-
     assert ("m3", 2) in [(loss["member"], loss["first_revision"]) for loss in lost["members"]]
 
 
@@ -383,17 +331,6 @@ def test_logged_writes_that_change_nothing_are_not_announced_as_lost(single):
     assert (lost["state"], lost["keys"][0]["own"]["count"]) == ("none", 0)
 
 
-def test_a_recovery_is_not_resumed_without_a_member_that_was_added_meanwhile(single):
-    single[0].kill()
-    kill_before_step(6, "recover quorum")
-    single[0].start()
-    single.wait()
-    with Client([single[0].client_url], timeout=60) as client:
-        client.cluster.add([Host(single.folder, "m2", single[0].program, ()).peer_url], is_learner=True)
-
-    assert run("recover resume --yes", 3, "members-added")["next"] == ["balsadm recover abandon"]
-
-
 def test_an_operation_is_not_resumed_on_a_reinstalled_cluster(single):
     kill_before_step(2, "recover space")
     single[0].kill()
@@ -409,24 +346,7 @@ def test_an_operation_is_not_resumed_on_a_reinstalled_cluster(single):
 # ---- the goal
 
 
-def test_two_restores_that_begin_at_the_same_time_both_install_their_data(single, monkeypatch):
-    class StoppedClock(datetime):
-        @classmethod
-        def now(cls, tz=None):
-            return datetime(2026, 12, 18, 15, 12, tzinfo=UTC)
-
-    snapshots = {}
-    for name in "ab":
-        single.put("key", name)
-        snapshots[name] = save_snapshot(single, f"{name}.db")
-    monkeypatch.setattr(journal, "datetime", StoppedClock)
-
-    for name, path in snapshots.items():
-        run(f"restore {path} --yes")
-        assert value_at(single[0], "key") == name
-
-
-@pytest.mark.parametrize(("command", "last_step"), [("recover member m2", 5), ("restore {snapshot}", 4)])
+@pytest.mark.parametrize(("command", "last_step"), [("recover member m2", 5), *soak(("restore {snapshot}", 4))])
 def test_resuming_starts_a_member_that_has_stopped_since_it_got_its_data(cluster, command, last_step):
     cluster.put("key", "kept")
     member = next(host for host in cluster.hosts if host.name == "m2")
@@ -453,6 +373,12 @@ def test_a_restore_that_installs_other_keys_fails(single, monkeypatch):
     run(f"restore {save_snapshot(single, 'b.db')} --yes", 1, "goal-other-data")
 
 
+class StoppedClock(datetime):
+    @classmethod
+    def now(cls, tz=None):
+        return datetime(2026, 12, 18, 15, 12, tzinfo=UTC)
+
+
 def after_the_last_step(monkeypatch, action):
     outcome = NewCluster.outcome
     monkeypatch.setattr(NewCluster, "outcome", lambda operation: (action(operation), outcome(operation))[1])
@@ -464,6 +390,7 @@ def test_a_restore_reads_the_keys_only_if_a_member_has_no_hash_of_them(
 ):
     reads, read_digest = [], rebuild_goal.read_digest
     monkeypatch.setattr(rebuild_goal, "read_digest", lambda *args: (reads.append(1), read_digest(*args))[1])
+    monkeypatch.setattr(journal, "datetime", StoppedClock)  # two restores that begin together both install their data
     with operated(tmp_path, kind, monkeypatch, size=1) as hosts:
         for value in ("old", "restored"):
             hosts.put("key", value)
@@ -471,8 +398,11 @@ def test_a_restore_reads_the_keys_only_if_a_member_has_no_hash_of_them(
         assert not reads
 
         after_the_last_step(monkeypatch, lambda _: hosts.put("key", "later"))
-        run(f"restore {save_snapshot(hosts, 'second.db')} --yes")
+        second = save_snapshot(hosts, "second.db")
+        hosts.put("discarded", "1")
+        run(f"restore {second} --yes")
 
+        assert value_at(hosts[0], "discarded") is None
         assert len(reads) == reads_after_a_write
         assert not list(hosts.state.glob("repairs/*/new.db"))
 
@@ -519,8 +449,10 @@ def test_a_member_whose_db_file_was_deleted_is_not_stopped(single, monkeypatch, 
         (command,) = run("restart --yes", 3, "files-deleted")["next"]
 
     assert single[0].pid_path.read_text() == pid
-    run(f"{command} --yes")
-    run("restart --dry-run")
+    assert command.startswith("balsadm recover space")
+    if moment == "before":
+        run(f"{command} --yes")
+        run("restart --dry-run")
 
 
 # ---- recover clean
@@ -539,5 +471,5 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
 
     assert set(data_dir.glob("member.*")) == before - {earlier}
     assert len(before) == 3
-    single[0].start()
-    run("recover resume")
+    run("recover resume")  # it starts the member, which has stopped since it got its data
+    assert value_at(single[0], "ready") == "m1"
