@@ -217,15 +217,15 @@ def test_a_confirmed_loss_has_its_bound_and_covers_users_and_leases(tmp_path: Pa
     assert lost.keys_only == ("m3",)
 
 
-def test_a_rebuild_records_which_v2_keys_it_keeps_and_loses(tmp_path: Path) -> None:
+def test_a_rebuild_records_which_keys_of_both_apis_it_keeps_and_loses(tmp_path: Path) -> None:
     operation = load(FIELD_SAMPLES / "lost-v2.jsonl", tmp_path)
     lost = of_plain(LostWrites, operation.journal.facts["lost_writes"])
+    (keys,) = lost.keys
 
     assert operation.plan.keeps_v2
-    assert [(loss.member, loss.count, loss.prefixes) for loss in lost.v2] == [
-        ("m2", 3, ("/service/",)),
-        ("m3", None, ()),
-    ]
+    assert [(loss.member, loss.count, loss.prefixes) for loss in lost.v2] == [("m1", 1, ("/later",))]
+    assert of_plain(LostWrites, {"v2": [{"member": "m3", "count": None, "prefixes": []}]}).v2[0].count is None
+    assert (keys.own.names, keys.deleted.names, keys.can_be_merged) == (("/orders/1",), ("/jobs/1",), True)
 
 
 def test_the_plan_of_a_defragmentation_has_its_hosts_and_the_size_of_the_copy(tmp_path: Path) -> None:

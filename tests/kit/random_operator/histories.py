@@ -58,6 +58,7 @@ def check_stated_keys(name, discarded, kept, stated):
     assert not omitted, f"the plan omits what is lost with {name}: {summarize(omitted)}"
     intact = {key for key in stated.all if discarded.rows.get(key) == kept.rows.get(key)}
     assert not intact, f"the plan says that {name} loses what is the same in the result: {summarize(intact)}"
+    # A key that the kept data has deleted and compacted cannot be told from one that it has never had.
     outdated = (stated.own & kept.rows.keys()) - discarded.lost_keys(kept)
     assert not outdated, f"the plan calls outdated values of {name} its own: {summarize(outdated)}"
 

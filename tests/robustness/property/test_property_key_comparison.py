@@ -71,7 +71,8 @@ def test_each_write_after_a_fork_is_reported_and_no_newer_value_is_taken_for_an_
                 assert past.values()[key].mod_revision > result.common, seed
             own_count += len(only_here)
             found_count += len(only_here.intersection(side.own))
-    assert found_count > 0.98 * own_count
+    # The rest had their last shared write after the last identical entry, so no key shows that it was shared.
+    assert found_count > 0.988 * own_count
 
 
 def test_an_entry_that_both_sides_write_alike_after_the_fork_hides_no_key():
