@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from collections.abc import Callable
@@ -64,7 +65,6 @@ def run(console: Console, args: list[str]) -> int:
 
 def _run_subcommand(context: Context) -> int:
     """Run the subcommand; any error that ends it early becomes a message and an exit code."""
-    module, _, function = context.command.run.partition(":")
     try:
         with (
             ATTENDANCE.of_command(context.output),
@@ -73,7 +73,7 @@ def _run_subcommand(context: Context) -> int:
             suppress(Done),
         ):
             context.check_arguments()
-            _call(context, getattr(import_module(module), function))
+            _call(context, _import_function(context.command.run))
         _list_statefulsets(context)
     except KeyboardInterrupt:
         context.output.fail(Problem("interrupted", code=PARTLY))
@@ -87,6 +87,19 @@ def _run_subcommand(context: Context) -> int:
         adapt_for_old_guard(context)
     context.output.finish()
     return context.output.code
+
+
+def _import_function(name: str) -> Callable[[Context], None]:
+    """Import MODULE:FUNCTION. Imports make no garbage, so the collector would only take time."""
+    module, _, attribute = name.partition(":")
+    was_collecting = gc.isenabled()
+    gc.disable()
+    try:
+        function: Callable[[Context], None] = getattr(import_module(module), attribute)
+    finally:
+        if was_collecting:
+            gc.enable()
+    return function
 
 
 def _list_statefulsets(context: Context) -> None:
