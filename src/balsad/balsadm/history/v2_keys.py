@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet, pack_entry
+from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
@@ -85,8 +86,8 @@ def read_v2_on_host(host: MemberHost) -> V2State:
 
 def fetch_v2_files(host: MemberHost, data_dir: str) -> None:
     """Copy a member's WAL and .snap files into a new data dir. It may be running. Raises Problem, OSError."""
-    sources = {"wal": host.wal_dir or f"{host.data_dir}/member/wal", "snap": f"{host.data_dir}/member/snap"}
-    for suffix, source in sources.items():  # the WAL comes first: the .snap file that it names exists by then
-        copy = os.path.join(data_dir, "member", suffix)
-        os.makedirs(copy)
-        fetch_by_suffix(machine_of(host), source, suffix, copy)
+    # The WAL comes first: the .snap file that it names exists by then.
+    HostWork(host, "").fetch("wal", os.path.join(data_dir, "member", "wal"))
+    snap_dir = os.path.join(data_dir, "member", "snap")
+    os.makedirs(snap_dir)
+    fetch_by_suffix(machine_of(host), f"{host.data_dir}/member/snap", "snap", snap_dir)

@@ -10,6 +10,7 @@ Only this package runs scripts on a host, and only `supervisors` knows the kinds
     model/             plain values: hosts, installations, servers, settings and their syntax
 
     data_transfer.py, placement.py    fetch a member's data, and put new data in its place
+    last_segment.py                   fetches the end of a WAL without its reserved space
     files.py, directories.py, programs.py, processes.py, pki.py, network.py, diagnostics.py
                                       questions and changes that are the same for every kind of host
     usage.py                          the CPU, memory, volumes and sockets of a member's process

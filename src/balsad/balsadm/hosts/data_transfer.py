@@ -16,6 +16,7 @@ from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.host_script import archive_name, write_script
+from balsad.balsadm.hosts.last_segment import fetching_last_segment
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, FilesInUse, machine_of
@@ -91,18 +92,26 @@ class HostWork:
         wal = self.host.wal_dir
         source = wal if wal and below == "wal" else f"{self.host.data_dir}/member/{below}"
         os.makedirs(directory, mode=0o700, exist_ok=True)
-        is_gzipped = bool(self.host.pod) and below == "wal"
-        script = _SCRIPT.call("pack_files" if self.host.pod else "pack_sparse", source, below)
+        machine = machine_of(self.host)
+        if self.host.pod:
+            self._unpack(_SCRIPT.call("pack_files", source, below), directory, advance, is_gzipped=below == "wal")
+        else:
+            to_log = "" if below == "wal" else "/wal"
+            with fetching_last_segment(machine, source + to_log, directory + to_log) as name:
+                omitted = f".{to_log}/{name}" if name else ""
+                self._unpack(_SCRIPT.call("pack_sparse", source, omitted), directory, advance)
+        if wal and below == ".":
+            shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
+            if machine.run(_SCRIPT.call("has_directory", wal)):
+                self.fetch("wal", os.path.join(directory, "wal"), advance)
+
+    def _unpack(self, script: str, directory: str, advance: Advance, *, is_gzipped: bool = False) -> None:
         machine = machine_of(self.host)
         try:
             machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)
         except ArchiveBroken:
             # BusyBox's tar stops at a file that shrinks, and etcd briefly truncates its WAL at each start.
             machine.fetch(script, directory, is_gzipped=is_gzipped, advance=advance)
-        if wal and below == ".":
-            shutil.rmtree(os.path.join(directory, "wal"), ignore_errors=True)
-            if machine.run(_SCRIPT.call("has_directory", wal)):
-                self.fetch("wal", os.path.join(directory, "wal"), advance)
 
     def fetch_data_dir(self, data_dir: str) -> None:
         """Replace a local directory with a copy of the member's data dir."""

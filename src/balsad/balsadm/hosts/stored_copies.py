@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.hosts.last_segment import fetching_last_segment
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
@@ -281,9 +282,11 @@ def _fetch(machine: Machine, path: str, directory: str, below: str) -> str:
     real_path, *sizes = machine.run(_SCRIPT.call("measure_copy", path)).split("\n")
     size_bytes = sum(int(size) for size in sizes if size.isdecimal())
     require_space(directory, size_bytes)
-    is_directory = real_path.endswith("/")
-    local = os.path.join(directory, below if is_directory else posixpath.basename(real_path))
     with stage("progress.fetch", size_bytes) as advance:
-        script = _SCRIPT.call("pack_copy", real_path)
-        machine.fetch(script, local if is_directory else directory, is_trusted=False, advance=advance)
+        if not real_path.endswith("/"):
+            machine.fetch(_SCRIPT.call("pack_copy", real_path), directory, is_trusted=False, advance=advance)
+            return os.path.join(directory, posixpath.basename(real_path))
+        local, to_log = os.path.join(directory, below), "wal" if below else ""
+        with fetching_last_segment(machine, real_path + to_log, os.path.join(local, to_log)) as omitted:
+            machine.fetch(_SCRIPT.call("pack_copy", real_path, omitted), local, is_trusted=False, advance=advance)
     return local

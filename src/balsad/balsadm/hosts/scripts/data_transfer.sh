@@ -2,14 +2,11 @@
 # Reads a member's data dir. tar's exit code 1 only says that a file grew meanwhile. Links are followed: on the other
 # machine they would lead to other data.
 
-# DIRECTORY wal|.
-# A log is a large file with little in it: where tar can leave out the holes, it does.
+# DIRECTORY OMITTED. Where tar can, it leaves out holes, the file named OMITTED, and the preallocated next segment.
 pack_sparse() {
     test -d "$1" || { echo "no such directory: $1" >&2; exit 1; }
-    case $2$(tar --help 2>&1) in
-        # Reserved space that was read once no longer shows as a hole, so a log is searched for zeros.
-        wal*--hole-detection*) set -- "$1" --sparse --blocking-factor=128 --hole-detection=raw ;;
-        *--sparse*) set -- "$1" --sparse --blocking-factor=128 ;;
+    case $(tar --help 2>&1) in
+        *--sparse*) set -- "$1" --sparse --blocking-factor=128 --exclude='[01].tmp' ${2:+"--exclude=$2"} ;;
         *) set -- "$1" ;;
     esac
     tar -chf - -C "$@" . || test $? = 1

@@ -109,14 +109,15 @@ with_files() {
 # Prints the path without links, then the size of each file. Holes count: not every tar leaves them out.
 measure_copy() {
     real=$(readlink -f "$1") || real=$1
+    if [ -d "$real/member" ]; then real=$real/member; fi
     if [ -d "$real" ]; then printf '%s/\n' "$real"; else printf '%s\n' "$real"; fi
     with_files "$real" stat -c %s
 }
 
-# Most of a log is reserved space.
+# PATH [OMITTED]. Where tar can, it leaves out holes and the file named OMITTED.
 pack_copy() {
     case $1:$(tar --help 2>&1) in
-        */:*--hole-detection*) with_files "$1" tar --sparse --hole-detection=raw --blocking-factor=128 -cf - ;;
+        */:*--sparse*) with_files "$1" tar --sparse ${2:+"--exclude=$2"} --blocking-factor=128 -cf - ;;
         *) with_files "$1" tar -cf - ;;
     esac
 }
