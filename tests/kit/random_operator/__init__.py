@@ -6,6 +6,7 @@ __main__.py      runs seeds inside the sandbox
 operator.py      one seed: runs the commands, injects the faults, and follows the printed advice
 botched.py       one seed in which the operator has already tried fixes by hand
 manual_fixes.py  those fixes
+agreement.py     compares the advice of `doctor` and `recover`, with and without a cluster file
 tasks.py         the situations, their commands and their intended results
 changes.py       what changes behind balsadm's back before a command
 neighbour.py     another cluster on the same hosts

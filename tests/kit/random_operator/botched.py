@@ -15,6 +15,7 @@ from balsad.server.env.real import real_env
 from balsad.server.storage import StorageError
 from balsad.server.storage.wal import read_log, valid_snapshot_entries
 from tests.kit.random_operator import advice, file_times
+from tests.kit.random_operator.agreement import check_agreement
 from tests.kit.random_operator.clients import PREFIX, Clients, numbers_in
 from tests.kit.random_operator.histories import EMPTY, State, check_merge, check_overwrite, check_stated_keys, summarize
 from tests.kit.random_operator.manual_fixes import FIXES, member_dir
@@ -91,6 +92,7 @@ class BotchedRepair:
             operator.log_in([host.name for host in self.hosts])
         elif random.random() < 0.3:
             self._act_as_guard()
+        check_agreement(operator, [host.name for host in self.hosts], is_file_current=True)
         self._recover()
 
     # ---- before balsadm

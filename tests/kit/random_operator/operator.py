@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from tests.kit.random_operator import advice, changes, faults, outages, tasks
 from tests.kit.random_operator.advice import DOCTOR, Cause, Facts
+from tests.kit.random_operator.agreement import check_agreement
 from tests.kit.random_operator.clients import Clients
 from tests.kit.random_operator.command import KILLED, Workstation, run_balsadm
 from tests.kit.random_operator.ledger import NO_LOSS, Claim
@@ -78,7 +79,8 @@ class RandomOperator:
         self.full_disks = set()
         """If a member exits there, balsadm has not stopped it. Exit code 0 still requires it to be healthy."""
         self._operation_count = 0
-        self._has_altered_hosts = False
+        self._has_altered_hosts = self._has_checked_agreement = False
+        self._is_first_task = True
         self._running_at_prompt = set()
         self.is_outage_planned = self.has_begun = self._is_unfinished = False
         self._fault = self.remove_fault = None
@@ -243,6 +245,9 @@ class RandomOperator:
         self.is_outage_planned, self.task_hosts = False, names
         if self.is_newcomer:
             self.log_in(names)
+        if self._variation and not self._has_checked_agreement and not change.hides_password:
+            self._has_checked_agreement = True  # once for each seed, to save CPU time
+            check_agreement(self, names, is_file_current=self._is_first_task and change is changes.NO_CHANGE)
         processes = self.oracle.processes()
         dependents = {name: self.hosts[name].dependents() for name in set(names) - self.facts.lost}
         victim = self._arm(task, fault, names)
@@ -307,6 +312,7 @@ class RandomOperator:
         return victim
 
     def _end_task(self):
+        self._is_first_task = False
         if self.neighbour:
             self.neighbour.check_data()
         self.used.update(self.oracle.names())

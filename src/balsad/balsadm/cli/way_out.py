@@ -28,7 +28,7 @@ def add_way_out(context: Context, problem: Problem) -> None:
 
     with suppress(*FAILURES):  # the refusal itself must not be hidden
         with output.muted():
-            facts = take_survey(context, Depth(uses_ssh=True)).facts
+            facts = take_survey(context, Depth.FAILED_HOSTS).facts
         situation = situation_of(facts, context.args[0] if context.args else "")
         refused = output.retry_command.removesuffix(" --dry-run")
         if situation.command not in ("", refused):

@@ -10,9 +10,11 @@ from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
 from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member, read_linearizably
 from balsad.balsadm.cluster.probing import reach as reach
 from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
+from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
 from balsad.base.load import PROBE_KEY
 from balsad.client.client import Client
@@ -50,11 +52,16 @@ class MemberStatus:
         return self.member.name or f"{self.member.ID:x}"
 
     @property
+    def id(self) -> ServerId:
+        return ServerId(self.cluster_id, self.member.ID)
+
+    @property
     def role(self) -> str:
         """leader, follower, learner, stranger (a member of another cluster) or no-answer."""
         if self.status is None:
             return "no-answer"
-        if self.cluster_id not in (0, self.status.header.cluster_id):
+        found = ServerId(self.status.header.cluster_id, self.status.header.member_id)
+        if identify(found, self.id) is Occupant.OTHER_CLUSTER:
             return "stranger"
         if self.status.isLearner:
             return "learner"
@@ -218,8 +225,30 @@ async def probe_members(
         await sleep(client.loop, _LEADER_WAIT_S)
         for member in leaderless:
             _record(member, await probe_endpoint(client, member.member, member.endpoint, cluster_id, timeout_s))
+    await _probe_nameless(client, members, timeout_s)
     _assign_verdicts(members)
-    return members
+    return sorted(members, key=lambda member: (member.member.name, member.member.ID))
+
+
+async def _probe_nameless(client: Client, members: Sequence[MemberStatus], timeout_s: float) -> None:
+    """Find the voters that serve although the list has no name and no client URL for them, and complete their entries.
+
+    Early releases of etcd 3.5 did not store those in the database, from which 3.6 reads the list.
+    """
+    nameless = [member for member in members if not member.member.clientURLs and not member.member.isLearner]
+    if not nameless or not (leader_id := cluster_health(members).leader_id):
+        return
+    known_urls = [url for member in members for url in member.member.clientURLs]
+    for member in nameless:
+        urls = [member.endpoint] if member.is_alive else likely_client_urls(member.member.peerURLs, known_urls)
+        for report in (await ask_servers(client, urls)).values():
+            if not isinstance(report, ServerReport) or identify(report.id, member.id) is not Occupant.MEMBER:
+                continue
+            # A member of an earlier installation has the same IDs, but does not serve under this leader.
+            probed = await probe_endpoint(client, member.member, report.endpoint, member.cluster_id, timeout_s)
+            if probed.probe.served and report.leader_id == leader_id:
+                member.member = report.own_entry
+                _record(member, probed)
 
 
 def _record(member: MemberStatus, probed: Probed) -> None:

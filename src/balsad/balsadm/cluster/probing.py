@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
 from balsad.balsadm.cluster.verdict import Contact, Probe, Progress, Read
 from balsad.base.load import PROBE_KEY
 from balsad.client.errors import is_passing
@@ -82,21 +83,22 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
             probe = replace(probe, contact=contact, is_denied=not is_passing(error))
             return Probed(probe, endpoint, error=why_unreachable(error.__cause__ or error), is_broken=is_broken)
         header = status.header
-        if header.cluster_id == cluster_id and member.ID not in (0, header.member_id):
+        occupant = identify(ServerId(header.cluster_id, header.member_id), ServerId(cluster_id, member.ID))
+        if occupant is Occupant.OTHER_MEMBER:
             # Counting the same process twice would overstate the number of members that can fail.
             error_text = f"member {header.member_id:x} responds at its address"
             return Probed(replace(probe, contact=Contact.FAILED, read=Read.NOT_TRIED), endpoint, error=error_text)
-        return Probed(_with_status(probe, status, cluster_id), endpoint, status)
+        return Probed(_with_status(probe, status, occupant), endpoint, status)
     finally:
         await single.close()
 
 
-def _with_status(probe: Probe, status: StatusResponse, cluster_id: int) -> Probe:
+def _with_status(probe: Probe, status: StatusResponse, occupant: Occupant) -> Probe:
     alarms = (match for text in status.errors if (match := _ALARM.search(text)))
     return replace(
         probe,
         progress=Progress(leader_id=status.leader, committed=status.raftIndex, applied=status.raftAppliedIndex),
-        is_foreign=cluster_id not in (0, status.header.cluster_id),
+        is_foreign=occupant is Occupant.OTHER_CLUSTER,
         alarms=frozenset((int(match[1] or 0), match[2]) for match in alarms),
     )
 

@@ -2,6 +2,7 @@
 
 This distinguishes a member that is unreachable from this machine from one that is down, and reveals a partitioned
 learner, which keeps naming its leader. The gauge `etcd_network_active_peers` stays 1 even for a frozen member.
+So if the leader cannot be reached from here, a follower's metrics show only which members are down.
 """
 
 from __future__ import annotations
@@ -33,18 +34,38 @@ def in_doubt(members: Sequence[MemberStatus]) -> list[MemberStatus]:
 
 
 def refine_verdicts(members: Sequence[MemberStatus], tls: SSLContext | None) -> None:
-    """Revise the members' verdicts; blocks for up to two seconds. It needs the leader's metrics."""
-    leader = next((member for member in members if member.role == "leader" and member.is_healthy), None)
+    """Revise the members' verdicts; blocks for up to two seconds. Without metrics, they stay as they are."""
+    healthy = [member for member in members if member.is_healthy]
+    leader = next((member for member in healthy if member.role == "leader"), None)
     wanted = {member.member.ID for member in in_doubt(members)}
-    if leader is None or not wanted:
+    if not healthy or not wanted:
         return
     from http.client import HTTPException
 
     try:
-        heard = _heard_by(leader.endpoint, wanted, tls)
+        if leader is None:
+            silent = {member.member.ID for member in members if member.status is None}
+            is_heard = dict.fromkeys(_disconnected_from(healthy[0], wanted & silent, tls), False)
+        else:
+            heard = _heard_by(leader.endpoint, wanted, tls)
+            is_heard = {member_id: member_id in heard for member_id in wanted}
     except (OSError, HTTPException, ValueError):
         return
-    record_raft_traffic(members, {member_id: member_id in heard for member_id in wanted})
+    record_raft_traffic(members, is_heard)
+
+
+def _disconnected_from(follower: MemberStatus, member_ids: set[int], tls: SSLContext | None) -> set[int]:
+    """Select the members to which a follower has no connection. Followers keep one to every peer that runs.
+
+    Raises OSError, HTTPException; ValueError if the metrics are not this follower's.
+    """
+    from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+
+    metrics = fetch_metrics(follower.endpoint, tls)[0]
+    active = metrics.sums_by_label(_ACTIVE, "Remote", Local=f"{follower.member.ID:x}")
+    if not any(active.values()):  # it serves, so it is connected at least to the leader
+        raise ValueError("not the follower's metrics")
+    return {member_id for member_id in member_ids if not active.get(f"{member_id:x}")}
 
 
 def _heard_by(endpoint: str, member_ids: set[int], tls: SSLContext | None) -> set[int]:

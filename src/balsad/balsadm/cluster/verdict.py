@@ -41,12 +41,17 @@ class Health(StrEnum):
     FOREIGN = "foreign"
     """A member of another cluster responds at its address."""
     UNSTARTED = "unstarted"
-    """It was added to the cluster and has never run."""
+    """The member list has no client URL for it, and nothing shows that it takes part in the cluster."""
 
     @property
     def is_running(self) -> bool:
         """Whether the member's process is known to work. Replacing its data would not fix its connectivity."""
         return self in _RUNNING
+
+    @property
+    def is_serving(self) -> bool:
+        """Whether the member serves clients, although maybe not those on this machine."""
+        return self in (Health.HEALTHY, Health.UNREACHABLE)
 
 
 _RUNNING: Final = frozenset(
@@ -211,15 +216,16 @@ def _classify_member(probe: Probe, cluster: Progress | None, alarms: frozenset[t
 
 
 def _classify_unconnected(probe: Probe, cluster: Progress | None) -> Health:
+    is_leader = cluster is not None and cluster.leader_id == probe.member_id
     if probe.contact is Contact.NO_URL:
-        return Health.UNSTARTED
+        return Health.UNREACHABLE if is_leader else Health.UNSTARTED
     if probe.contact is Contact.TLS_ERROR:
         return Health.TLS_REJECTED
     if probe.contact is Contact.PEER_PORT_ONLY:
         if cluster is None:
             return Health.NO_QUORUM
         return Health.LAGGING if probe.is_heard else Health.PARTITIONED
-    if probe.is_heard or (cluster is not None and cluster.leader_id == probe.member_id):
+    if probe.is_heard or is_leader:
         return Health.UNREACHABLE
     if probe.contact is Contact.SILENT:
         return Health.HUNG

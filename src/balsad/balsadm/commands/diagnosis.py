@@ -62,6 +62,7 @@ def commands() -> list[Command]:
             result={
                 "checks": [str],
                 "not_checked": [str],
+                "situation": str,
                 "members": [str],
                 "unread": [{"source": str, "about": str, "reason": str}],
                 "diagnoses": [

@@ -60,6 +60,7 @@ def commands() -> list[Command]:
             changes=True,
             result={
                 "situation": str,
+                "unverified": [str],
                 "plan": [str],
                 "steps": [{"command": str, "action": Maybe({}), "code": int, "result": {}}],
                 "copies": [COPY],

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import call_endpoint, run_concurrently, why_unreachable
@@ -21,7 +22,7 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.base.load import PROBE_KEY
-from balsad.errors import RequestError
+from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -78,8 +79,10 @@ class Gatherer:
             return
         if if_large and max(member.in_use for member in voters) > HASHED_BYTES_MAX:
             self.unread("hashes", self.facts.title, if_large, is_fault=False)
+            self.facts = replace(self.facts, unknown_hashes={member.name: Unknown(if_large) for member in voters})
             return
         revision = min(member.revision for member in voters)
+        unknown: dict[str, Unknown] = {}
 
         async def ask(member: MemberFacts) -> KeyHash | None:
             try:
@@ -87,14 +90,19 @@ class Gatherer:
                     self.client, member.endpoint, lambda single: single.maintenance.hash_kv(revision, timeout=HASH_S)
                 )
             except RequestError as error:
-                self.unread("hashes", member.name, why_unreachable(error.__cause__ or error))
+                needs_login = isinstance(error, PermissionDeniedError | UserEmptyError)
+                unknown[member.name] = Unknown(why_unreachable(error.__cause__ or error), needs_login)
                 return None
             return KeyHash(
                 member=member.name, revision=revision, hash=response.hash, compacted=response.compact_revision
             )
 
         hashes = self.loop.run(run_concurrently(self.client, map(ask, voters)))
-        self.facts = replace(self.facts, hashes=tuple(filter(None, hashes)))
+        self.facts = replace(
+            self.facts, hashes=tuple(filter(None, hashes)), unknown_hashes=dict(sorted(unknown.items()))
+        )
+        for name, failure in self.facts.unknown_hashes.items():
+            self.unread("hashes", name, failure.reason)
 
     # ---- pages, certificates, backups
 

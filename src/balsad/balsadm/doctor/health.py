@@ -31,11 +31,11 @@ from balsad.balsadm.doctor.checks import (
     needs,
 )
 from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.survey.api_facts import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import Depth, has_backups, take_survey
 from balsad.balsadm.survey.cluster_survey import Sources as Sources
-from balsad.balsadm.survey.cluster_survey import initial_facts as initial_facts
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
-from balsad.balsadm.survey.cluster_survey import recorded_members as recorded_members
+from balsad.balsadm.survey.member_search.silent_cluster import recorded_members as recorded_members
 from balsad.balsadm.survey.readings.cluster import Facts, address, members_of
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.client.client import Client
@@ -68,12 +68,13 @@ def examine(
     inspects_hosts: bool = False,
     root: str = "/",
     depth: Depth | None = None,
+    new_addresses: Mapping[str, str] | None = None,
 ) -> Report:
     """Run these checks, by default all. `inspects_hosts`: whether ssh may be used."""
     checks_hosts = inspects_hosts and HOSTS in needs(ids)
     is_thorough = checks_hosts or (inspects_hosts and any(CHECKS[id].is_advised for id in ids))
-    depth = depth or Depth(uses_ssh=is_thorough, is_thorough=is_thorough, expects_ssh=bool(ids), asks_former=True)
-    survey = take_survey(sources, depth)
+    depth = depth or (Depth.ALL_HOSTS if is_thorough else Depth.LOCAL)
+    survey = take_survey(sources, depth, new_addresses)
     facts = survey.facts
     if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
         from balsad.balsadm.doctor.sampling import with_sample
@@ -99,7 +100,7 @@ def examine(
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
     """Run the checks of `balsadm status`. `is_thorough`: also all others that need only metrics and certificates."""
-    survey = take_survey(sources, Depth(uses_ssh=True))
+    survey = take_survey(sources, Depth.FAILED_HOSTS)
     wanted = {BACKUPS} if sources.session.connection.cluster is not None else set()
     if is_thorough:
         wanted |= {CERTIFICATES, METRICS}
@@ -169,7 +170,7 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
         return
     gatherer = Gatherer(Facts(now=time.time(), members=members_of(members)), cluster.client, sources.session.loop)
     gatherer.hashes()
-    if diagnose(gatherer.facts, ["hash-differs"]) or cluster_health(members).has_alarm("CORRUPT"):
+    if gatherer.facts.divergent or cluster_health(members).has_alarm("CORRUPT"):
         raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
 
 
@@ -188,7 +189,7 @@ def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
 def report_removed_pods(sources: Sources) -> None:
     """Warn of the pods that still need a repair. A full database fails Bitnami's probe, which triggers its hook."""
     if sources.session.connection.statefulset is not None:
-        for finding in diagnose(take_survey(sources, Depth()).facts, ["pod-not-member"]):
+        for finding in diagnose(take_survey(sources, Depth.LOCAL).facts, ["pod-not-member"]):
             sources.output.report(replace(finding, severity="warning"))
 
 

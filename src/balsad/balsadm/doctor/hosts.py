@@ -31,8 +31,11 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output
         is_expected = is_requested or member.name in facts.host_names
         if installation.installer.owns_files or (not is_expected and _is_experiment(installation)):
             return None
-        if member.host.access is HostAccess.NOT_VISITED:
-            return Unread(source="hosts", about=member.name, reason=output.text("doctor.hosts-skipped"), is_fault=False)
+        if installation.host.ssh and not installation.host.pod and member.host.access is not HostAccess.EXAMINED:
+            if member.responds and not is_expected and not facts.recorded_id:
+                # Nothing says that this machine is meant to repair the cluster.
+                reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
+                return Unread(source="hosts", about=member.name, reason=reason)
         if member.host.obstacle is not None or (member.host.access is not HostAccess.EXAMINED and not member.responds):
             return None  # the member's own finding says it
         try:

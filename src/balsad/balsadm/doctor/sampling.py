@@ -30,11 +30,13 @@ def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids:
     members = reachable_members(running)
     if not members:
         return facts
+    # Without a cluster file, a login that has failed in the survey is not repeated.
+    has_access = not any(member.host.access.has_failed for member in facts.members)
     sampler = Sampler(
         session.client,
         session.connection,
         sources.output.text,
-        uses_ssh=uses_ssh and session.connection.cluster is not None,
+        uses_ssh=uses_ssh and (has_access or session.connection.cluster is not None),
         probes=TAIL_PROBES,
         installations={name: visit.installation for name, visit in survey.visits.items()},
     )

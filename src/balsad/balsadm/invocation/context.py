@@ -73,9 +73,10 @@ class Context:
         if flags := self.given(*KUBERNETES_FLAGS):
             raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
         if not connection.has_endpoints:
-            from balsad.balsadm.invocation.detection import detect_cluster
+            from balsad.balsadm.invocation.detection import detect_cluster, with_abandoned_cluster
 
-            return detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
+            detected = detect_cluster(connection, self.text, " ".join([self.name, *self.args]))
+            return with_abandoned_cluster(detected, self.session.console)
         if connection.statefulset is None and may_be_in_containers(connection.endpoints):
             from balsad.balsadm.invocation.detection import route_to_containers
 

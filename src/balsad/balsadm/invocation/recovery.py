@@ -55,7 +55,6 @@ _PASSING: Final = (
 """Situations that an election or a start also causes, for a few seconds."""
 _LOST_WRITES: Final = (SituationId.WRITES_ELSEWHERE, SituationId.UNCOMPARED)
 _UNCHANGED: Final = (USAGE, REFUSED)
-_HOSTS_S: Final = 120.0
 
 
 class Dialog(Protocol):
@@ -141,15 +140,13 @@ class Recovery:
     def _survey(self) -> tuple[Report, Situation]:
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
-        depth = Depth(uses_ssh=True, is_thorough=True, asks_former=True, deadline_s=_HOSTS_S, new_addresses=moved)
-        depth = replace(depth, may_prompt=True, expects_ssh=True, starts_helpers=True)
         checks = [*_CHECKS, *_ALSO_REPORTED]
         if any(isinstance(action, Rebuild) for action in self.attempted):  # it has compared the keys of all members
             checks.remove("hash-differs")
         self._host_surveys = HostSurveys()
         with surveying_once(self._host_surveys):
             self.context.announce_cluster()  # without a cluster file, this inspects the local host
-            report = examine(self.context, checks, depth=depth)
+            report = examine(self.context, checks, depth=Depth.REPAIR, new_addresses=moved)
         if (
             report.failure is not None
             and report.failure.code == USAGE
@@ -310,7 +307,7 @@ class Recovery:
             time.sleep(4 * TIMING.poll_s)
             self.session.reconnect(self.session.connection)
             with self.output.muted():
-                survey = take_survey(self.context, Depth(uses_ssh=True))
+                survey = take_survey(self.context, Depth.FAILED_HOSTS)
             waiting = [
                 item for item in survey.facts.members if item.name in watches and item.health is not Health.HEALTHY
             ]

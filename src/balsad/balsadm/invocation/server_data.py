@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from contextlib import ExitStack
-from dataclasses import replace
 
 from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.state_dir import scratch_dir
@@ -48,8 +47,7 @@ def _save_snapshot(sources: Sources, name: str, endpoint: str, path: str) -> Non
 
 def _find_server(sources: Sources, name: str) -> KnownMember | None:
     """Only the survey of `recover` finds every former member, so it follows if a quick one does not have the name."""
-    quick = Depth(uses_ssh=True, asks_former=True)
-    for depth in (quick, replace(quick, is_thorough=True, expects_ssh=True)):
+    for depth in (Depth.FAILED_HOSTS, Depth.ALL_HOSTS):
         with sources.output.muted():
             facts = take_survey(sources, depth).facts
         if (server := _server_in(facts, name)) is not None or not facts.members:

@@ -8,14 +8,13 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
-from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
-from balsad.balsadm.hosts.transport.machine import DISK_WORK_S
-from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members, visiting_hosts
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
+from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
 from balsad.balsadm.survey.copies.current import Current
@@ -30,8 +29,6 @@ from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file
 from balsad.balsadm.survey.readings.cluster import Facts
 
-_DEPTH: Final = Depth(uses_ssh=True, is_thorough=True, expects_ssh=True)
-
 
 def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:
     """Keep the cluster's data instead of each copy that the survey has reported."""
@@ -42,9 +39,9 @@ def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit])
 
 def settle_merged(sources: Sources, db_path: str, keys: KeySet) -> None:
     """Settle the copies whose keys this db file has, whichever name the operator has used for it."""
-    survey = survey_members(sources, _DEPTH)
+    survey = survey_members(sources, Depth.ALL_HOSTS)
     search = CopySearch(sources, survey.facts, survey.visits)
-    with visiting_hosts(Depth(uses_ssh=True, deadline_s=DISK_WORK_S)), ExitStack() as scratch:
+    with visiting(DISK_WORK_S), ExitStack() as scratch:
         search.read_failed_members()
         search.read_other_copies()
         if search.packed and (current := Current.find(search)) is not None:

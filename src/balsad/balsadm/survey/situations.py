@@ -13,7 +13,15 @@ from enum import Enum
 from typing import Final
 
 from balsad.balsadm.survey.readings.cluster import Facts
-from balsad.balsadm.survey.table import blockers, members, sources
+from balsad.balsadm.survey.table import (
+    blockers,
+    history_choice,
+    members,
+    moved_hosts,
+    open_operations,
+    sources,
+    unexamined,
+)
 from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -35,6 +43,8 @@ class Stage(Enum):
 
 @dataclass(frozen=True, slots=True)
 class TableRule:
+    """One row of the table. `find` is the rule; the other fields describe it on the reference page."""
+
     find: Callable[[Case], Iterator[Situation]]
     ids: tuple[Id, ...]
     when: str
@@ -44,7 +54,7 @@ class TableRule:
 _UNEXAMINED: Final = (Id.UNVISITED, Id.NO_ACCESS, Id.CHANGED_KEY, Id.UNCLEAR, Id.UNCLEAR_START, Id.UNMANAGED, Id.POD)
 _FAILING: Final = (Id.REJECTED, Id.ACCESS_DENIED, Id.PARTITIONED, Id.LAGGING, Id.NOT_LISTENING)
 _REFUSED_ACCESS: Final = TableRule(
-    blockers.refused_access,
+    unexamined.refused_access,
     (Id.NO_ACCESS, Id.CHANGED_KEY),
     "The members or their certificates are unknown, because ssh or sudo was refused",
     "Get access to the host",
@@ -52,15 +62,17 @@ _REFUSED_ACCESS: Final = TableRule(
 
 RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     Stage.OPERATION: (
-        TableRule(blockers.expired_certificates, (Id.CERTIFICATES,), "A certificate has expired", "`certs renew`"),
         TableRule(
-            blockers.stopped_bystanders,
+            open_operations.expired_certificates, (Id.CERTIFICATES,), "A certificate has expired", "`certs renew`"
+        ),
+        TableRule(
+            open_operations.stopped_bystanders,
             (Id.STOPPED, Id.FAILED),
             "Members that it has not changed are stopped, and there is no quorum",
             "Start them",
         ),
         TableRule(
-            blockers.open_operation,
+            open_operations.open_operation,
             (Id.OPERATION_RUNNING, Id.INTERRUPTED, Id.INTERRUPTED_ABSENT, Id.NO_ACCESS, Id.CHANGED_KEY),
             "It is running, or was interrupted",
             "Wait, or `recover resume`; `--gone` if it needs a lost host; get access to a host that refuses it",
@@ -68,7 +80,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     ),
     Stage.NO_MEMBERS: (
         TableRule(
-            blockers.not_found,
+            unexamined.not_found,
             (Id.NOT_FOUND, Id.NOT_STARTABLE),
             "Nothing names a member, or the unit of this machine's member lacks its settings",
             "Run balsadm on a member's host; put the settings back",
@@ -93,13 +105,19 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Stop it, restart the other, and run `recover` again",
         ),
         TableRule(
-            sources.other_histories,
+            unexamined.unread_hashes,
+            (Id.UNCOMPARED,),
+            "Members differ, and the hashes that would show which one is wrong could not be read",
+            "`--user root`, or correct the cause",
+        ),
+        TableRule(
+            history_choice.other_histories,
             (Id.TWO_HISTORIES, Id.WRITES_ELSEWHERE, Id.UNCOMPARED),
             "A second cluster uses these addresses, or a server, a file or a backup has writes that the cluster lacks",
             "`restore COPY --merge` or `--from COPY`; make a copy readable that could not be compared",
         ),
         TableRule(
-            blockers.changed_addresses,
+            moved_hosts.changed_addresses,
             (Id.ADDRESS_CHANGED,),
             "A host no longer has its member's address",
             "`--address MEMBER=ADDRESS`",
@@ -125,7 +143,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     ),
     Stage.NO_QUORUM: (
         TableRule(
-            blockers.unexamined_majority,
+            unexamined.unexamined_majority,
             _UNEXAMINED,
             "A host that could restore the quorum was not examined",
             "Get access to it, or use the product that runs the member",
@@ -135,14 +153,14 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     Stage.NEW_CLUSTER: (
         TableRule(
             sources.unstarted_voters,
-            (Id.UNSTARTED_VOTERS,),
+            (Id.UNSTARTED_VOTERS, Id.NO_ACCESS),
             "The quorum needs a member that was added and has never started",
             "Start it, or `recover quorum`",
         ),
         TableRule(
             sources.unread_sources,
             (Id.UNVISITED,),
-            "There are backups, and the files of stopped members were not read",
+            "There is a choice of data, and the command does not compare copies",
             "`recover`",
         ),
         TableRule(
@@ -156,6 +174,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             (Id.RESTORE,),
             "`--from` names another source than an intact member",
             "`restore` or `recover data`",
+        ),
+        TableRule(
+            sources.unreadable_sources,
+            (Id.UNCOMPARED,),
+            "The backups or a stopped member's files could not be read",
+            "Make them readable, or `--from COPY`",
         ),
         TableRule(
             sources.best_source,
@@ -182,7 +206,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
         TableRule(members.lost_hosts, (Id.ABSENT, Id.BLANK), "A host is unreachable or blank", "`--gone MEMBER`"),
         TableRule(
-            blockers.unexamined_minority,
+            unexamined.unexamined_minority,
             _UNEXAMINED,
             "The host of a failed member was not examined",
             "Get access to it, or use the product that runs the member",
@@ -190,8 +214,8 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         TableRule(blockers.failing, _FAILING, "A member runs but does not serve", "A command that shows why"),
         TableRule(
             members.unstarted,
-            (Id.UNSTARTED, Id.UNJOINED, Id.WITHOUT_DATA, Id.UNVISITED),
-            "A listed member has never joined",
+            (Id.UNSTARTED, Id.UNJOINED, Id.WITHOUT_DATA, Id.UNVISITED, Id.NO_ACCESS, Id.NOT_LISTENING),
+            "A listed member has no client URL, and was not found serving",
             "`recover member`, or `member remove` if it is not needed",
         ),
         TableRule(members.zombies, (Id.ZOMBIE,), "A removed member is listed again", "Remove the entry"),
@@ -207,7 +231,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A lost member was removed, and its new host is known",
             "`member add`",
         ),
-        TableRule(members.removed, (Id.REMOVED,), "This machine's member, or a pod, is not listed", "`recover member`"),
+        TableRule(
+            members.removed,
+            (Id.REMOVED,),
+            "This machine's member, a pod, or a running server that cannot join is not listed",
+            "`recover member`; `recover reset` if the only member is listed at a wrong peer URL",
+        ),
         TableRule(members.full_disks, (Id.DISK_FULL,), "The disk of a serving member is full", "Free space there"),
     ),
     Stage.LAST: (
@@ -222,7 +251,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
 
 
 def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
-    """All that apply, the way out first. There is always one."""
+    """List all situations that apply, the way out first. There is always one."""
     case = Case(facts, answers or Answers())
 
     def find(stage: Stage) -> list[Situation]:
@@ -239,14 +268,17 @@ def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
 
 
 def situation_of(facts: Facts, member: str = "") -> Situation:
-    """The way out for one member, or for the cluster. An operation, a clone or a lost quorum affects all."""
-    first, *others = situations(facts)
-    if facts.repair is not None or not facts.has_quorum or first.id is Id.CLONE:
+    """Return the way out for one member or, without a name, for a finding about the whole cluster."""
+    found = situations(facts)
+    first = found[0]
+    affects_all = facts.repair is not None or not facts.has_quorum or first.id in (Id.CLONE, Id.UNCOMPARED)
+    if affects_all:
         return first
-    # A situation without members, such as a full database, is that of a finding about the whole cluster.
-    own = (item for item in (first, *others) if member in item.members or not (member or item.members))
-    situation = next(own, first)
-    action = situation.action or situation.offer
-    # No member is replaced or removed before the operator has chosen a history.
-    is_premature = first.question is Question.HISTORY and isinstance(action, RecoverMember | RemoveLost)
-    return first if is_premature else situation
+
+    for situation in found:
+        is_about_it = member in situation.members if member else not situation.members
+        if is_about_it:
+            # No member is replaced or removed before the operator has chosen a history.
+            discards_data = isinstance(situation.action or situation.offer, RecoverMember | RemoveLost)
+            return first if discards_data and first.question is Question.HISTORY else situation
+    return first

@@ -33,7 +33,7 @@ def test_a_cluster_that_restarted_empty_is_not_healthy(tmp_path: Path, monkeypat
                 findings = balsadm(verb, "-w", "json").json["findings"]
                 remedies.append([finding["remedy"] for finding in findings if finding["id"] == "data-lost"])
 
-    assert remedies[:5] == [[], [], ["balsadm restore latest"], ["balsadm restore latest"], ["balsadm recover"]]
+    assert remedies[:5] == [[], [], ["balsadm recover"], ["balsadm recover"], ["balsadm recover"]]
 
 
 @pytest.mark.long

@@ -50,7 +50,7 @@ def test_members_that_force_new_cluster_has_removed_are_reported(cluster):
     for _ in range(2):  # the first run records the single member
         state, (finding,) = status()
         assert (state, finding["severity"], finding["facts"]["members"]) == ("edge", "error", "m2, m3")
-    assert finding["remedy"] == f"balsadm recover member m2 --peer-url {cluster[1].peer_url}"
+    assert finding["remedy"] == "balsadm recover"
 
     date_record(cluster, "2999-01-01T00:00:00Z")  # as if the survivor had not been restarted since
     assert status() == ("alone", [])

@@ -125,7 +125,7 @@ PORT_TAKEN = Finding(
     remedy="systemctl disable --now etcd",
     facts={"source": "a.service", "address": "127.0.0.1:2379", "holder": "etcd.service"},
 )
-DATA_LOST = Finding(id="data-lost", about="prod", remedy="balsadm restore latest", facts={"revision": 1, "saved": 9})
+DATA_LOST = Finding(id="data-lost", about="prod", remedy="balsadm recover", facts={"revision": 1, "saved": 9})
 
 
 def without_quorum(*members: MemberFacts, state: ClusterState = ClusterState.NO_QUORUM) -> Facts:
@@ -155,7 +155,7 @@ PLANTED: dict[str, tuple[Facts | Callable[[Path], Facts], str]] = {
     "disk-not-mounted": (with_member(3, host=UNMOUNTED), "mount /data"),
     "port-taken": (with_machine(port_findings=(PORT_TAKEN,)), "systemctl disable"),
     "member-zombie": (with_member(3, **SILENT, is_zombie=True), "etcdctl member remove 3"),
-    "data-lost": (replace(HEALTHY, backup_findings=(DATA_LOST,)), "balsadm restore latest"),
+    "data-lost": (replace(HEALTHY, backup_findings=(DATA_LOST,)), "balsadm recover"),
     "backup-target-unreachable": (
         replace(HEALTHY, backups=None, unread=(Unread(source="backups", about="s3://b", reason="timed out"),)),
         "balsadm backup check",
@@ -359,7 +359,7 @@ def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
     backups = tuple(replace(backup, revision=500_001) for backup in HEALTHY.backups)
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])
 
-    assert (finding.remedy, finding.otherwise) == ("balsadm restore latest", 'id = "c1"')
+    assert (finding.remedy, finding.otherwise) == ("balsadm recover", 'id = "c1"')
 
 
 def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:

@@ -451,10 +451,10 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         fields = {"state": "elsewhere", "addresses": ", ".join(current.timeline.addresses), "saved": current.reached}
         yield finding("data-lost", "error", "balsadm protect", revision=health.revision, **fields)
     elif health.is_cluster_behind:
-        remedy, saved = "balsadm restore latest", current.reached
+        saved = current.reached
         if current.timeline.is_emptied and health.revision >= saved and len(history.timelines) > 1:
-            remedy, saved = f"{remedy} --timeline {history.timelines[-2].label}", current.timeline.parent_revision
-        yield finding("data-lost", "error", remedy, revision=health.revision, saved=saved)
+            saved = current.timeline.parent_revision
+        yield finding("data-lost", "error", "balsadm recover", revision=health.revision, saved=saved)
     refusal = health.latest_refusal
     if health.other_key_backup:
         yield finding(

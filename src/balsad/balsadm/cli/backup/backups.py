@@ -253,7 +253,7 @@ def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -
         and outcome.manifest.revision < timeline.parent_revision
     ):
         revision, saved = outcome.manifest.revision, timeline.parent_revision
-        context.output.find("data-lost", about=about, remedy="balsadm restore latest", revision=revision, saved=saved)
+        context.output.find("data-lost", about=about, remedy="balsadm recover", revision=revision, saved=saved)
     if outcome.not_removed is not None:
         why = outcome.not_removed.facts.get("reason", outcome.not_removed.id)
         context.output.find("not-removed", severity="info", url=archive.target.url, reason=why)

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, USAGE, unknown
 from balsad.balsadm.cluster.members import cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import ClusterState
-from balsad.balsadm.doctor.checks import CHECKS, HOSTS
+from balsad.balsadm.doctor.checks import CHECKS, HOSTS, RESOURCES, with_way_out_first
 from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
+from balsad.balsadm.survey.readings.cluster import Facts, Unread
+from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers, Condition
 
@@ -39,6 +41,10 @@ def run(context: Context) -> None:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
     inspects_hosts = bool(ids) or not context.flags.on("skip-hosts")
     report = examine(context, ids, inspects_hosts=inspects_hosts, root=context.flag("root") or "/")
+    if not ids:
+        situation = situations(report.facts)[0]
+        output.result["situation"] = situation.id.value
+        report = replace(report, findings=with_way_out_first(report.findings, situation))
     unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
     not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
@@ -52,9 +58,7 @@ def run(context: Context) -> None:
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
     shown = [own for own in report.facts.diagnoses if own.log_line or own.error or not own.running]
     say_diagnoses(output, shown, has_way_out=any("situation" in own.facts and own.remedy for own in report.findings))
-    for source in report.facts.unread:
-        name = context.text(f"source.{source.source}")
-        output.note("doctor.unread", source=name, about=source.about, reason=source.reason)
+    say_unread(output, report.facts, report.facts.unread)
     say_redundancy(context, report)
     if report.failure is not None:
         report_failure(output, report, report.findings)
@@ -66,6 +70,24 @@ def run(context: Context) -> None:
         output.code = FAILED if ids else 0  # a check that was asked for by name has not been observed to hold
     else:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
+
+
+def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
+    """Say what was not checked, in one line for each source and reason."""
+    subjects: dict[tuple[str, str], list[str]] = {}
+    unread_hosts = {item.about for item in unread if item.source == HOSTS}
+    for item in dict.fromkeys(unread):
+        if item.source == RESOURCES and item.about in unread_hosts:
+            continue  # the line about its host says why
+        subjects.setdefault((item.source, item.reason), []).append(item.about)
+    for (source, reason), names in subjects.items():
+        about = ", ".join(names)
+        if source == "copies":
+            output.note("copy.skipped", name=about, reason=reason)
+        else:
+            output.note("doctor.unread", source=output.text(f"source.{source}"), about=about, reason=reason)
+    if any(failure.needs_login for failure in facts.unknown_hashes.values()):
+        output.note("doctor.hashes-need-user")
 
 
 def say_state(context: Context, report: Report) -> None:

@@ -12,7 +12,7 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state
+from balsad.balsadm.cli.diagnosis.doctor import say_redundancy, say_state, say_unread
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.repair.copy_table import show_copies
 from balsad.balsadm.cli.repair.reporting import say_backups, say_evidence
@@ -27,8 +27,9 @@ from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.logs.member_log import say_diagnoses
 from balsad.balsadm.survey.readings.host import HostAccess
-from balsad.balsadm.survey.table.actions import Operate, RecoverMember
+from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.survey.table.members import rejoin_action
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
 _NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)
@@ -159,13 +160,20 @@ class _Terminal:
         self.output.record_next(list(filter(None, (situation.command, situation.otherwise, situation.way_back))))
 
     def conclude(self, report: Report, *, has_changed: bool) -> None:
-        self._say_diagnosis(report, SituationId.UNEXPLAINED if report.facts.has_errors else SituationId.HEALTHY)
+        facts = report.facts
+        self.output.result["unverified"] = unverified = [member.name for member in facts.unverified_members]
+        if unverified and not has_changed and not facts.has_errors:
+            label = self.context.session.connection.label
+            self.output.say("recover.unverified", name=label, members=", ".join(unverified))
+        else:
+            self._say_diagnosis(report, SituationId.UNEXPLAINED if facts.has_errors else SituationId.HEALTHY)
         self.output.report(*report.findings)
+        say_unread(self.output, facts, [unread for unread in facts.unread if unread.source in ("hosts", "hashes")])
         say_redundancy(self.context, report)
-        show_copies(self.output, report.facts, ())
-        for server in report.facts.installed if report.facts.missing_members is None else ():  # or a finding says it
-            if all(server.name != member.name for member in report.facts.members):
-                command = self.output.advice(RecoverMember(server.name, server.peer_urls[0]).line)
+        show_copies(self.output, facts, ())
+        if facts.missing_members is None:  # otherwise a finding says it
+            for server in facts.unlisted_servers:
+                command = self.output.advice(rejoin_action(facts, server).line)
                 self.output.say("recover.unlisted", name=server.name, command=command)
         if not has_changed and not self.output.code:
             self.output.say("recover.nothing")

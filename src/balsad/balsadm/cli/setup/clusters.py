@@ -23,7 +23,8 @@ from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.survey.cluster_survey import Depth, find_members, visiting_hosts
+from balsad.balsadm.survey.inputs import Depth, visiting_hosts
+from balsad.balsadm.survey.member_search.silent_cluster import find_members
 from balsad.client.client import Client
 from balsad.client.messages import MemberListResponse
 from balsad.errors import RequestError
@@ -112,7 +113,7 @@ def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tu
 
 
 def _find_on_hosts(context: Context) -> Membership:
-    depth = Depth(uses_ssh=True, is_thorough=True)
+    depth = Depth.ALL_HOSTS
     with visiting_hosts(depth):
         found = find_members(context, depth)
     return replace(

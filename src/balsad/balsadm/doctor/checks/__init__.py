@@ -17,6 +17,7 @@ from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
+from balsad.balsadm.survey.table.situation import RECOVER, Situation
 
 METRICS: Final = "metrics"
 SAMPLE: Final = "sample"
@@ -141,7 +142,9 @@ CHECKS: Final[dict[str, Check]] = {
         explains=("changes-behind", "backup-verification-failed"),
         explains_of_member=("hash-differs", "member-down"),
     ),
-    "cluster-mismatch": Check(members.cluster_mismatch, is_advised=True, in_status=True),
+    "cluster-mismatch": Check(
+        members.cluster_mismatch, is_advised=True, in_status=True, explains_of_member=("member-down",)
+    ),
     "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
     "disk-not-mounted": Check(availability.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
     "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
@@ -242,11 +245,28 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
 
 def _declared(finding: Finding, check: Check, facts: Facts) -> Finding:
     finding = replace(finding, severity=check.severity or finding.severity)
-    if not check.is_advised or finding.remedy:
-        return finding
-    situation = situation_of(facts, finding.about)
+    if check.is_advised and not finding.remedy:
+        return _with_advice(finding, situation_of(facts, finding.about))
+    # A finding that refers to `recover` can give its advice directly once the survey has seen as much.
+    if finding.remedy == RECOVER and facts.are_copies_read and (situation := situation_of(facts)).copies:
+        return _with_advice(finding, situation)
+    return finding
+
+
+def _with_advice(finding: Finding, situation: Situation) -> Finding:
     fields = {**finding.facts, "situation": situation.fields}
     return replace(finding, remedy=situation.command, otherwise=situation.otherwise, facts=fields)
+
+
+def with_way_out_first(findings: Sequence[Finding], situation: Situation) -> list[Finding]:
+    """Begin with the finding that advises what `recover` would. One is added if no check reports that situation."""
+    if not situation.command:
+        return list(findings)
+    for finding in findings:
+        if finding.remedy == situation.command:
+            return [finding, *(other for other in findings if other is not finding)]
+    added = Finding(id="needs-operator", severity=ERROR, remedy="", facts={"state": "found"})
+    return [_with_advice(added, situation), *findings]
 
 
 def needs(ids: Sequence[str] = ()) -> frozenset[str]:

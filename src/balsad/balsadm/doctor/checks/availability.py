@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -11,7 +12,11 @@ from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, address
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.table.blockers import url_test_command
+from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.copy_order import ranked
+from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.survey.table.members import rejoin_action
+from balsad.balsadm.survey.table.situation import RECOVER
 
 _REJECTING: Final = (Health.TLS_REJECTED, Health.ACCESS_DENIED)
 _REPORTED_ELSEWHERE: Final = (Health.HEALTHY, Health.UNREACHABLE, Health.CORRUPT, Health.FOREIGN)
@@ -29,10 +34,6 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
     quorum = quorum_of(len(voters))
     running = sum(member.health.is_running for member in voters)
     rejecting = sum(member.health in _REJECTING for member in voters)
-    stopped = sum(
-        member.health in (Health.STOPPED, Health.HUNG) and not member.is_zombie and member.host.data not in _DATA_TEXTS
-        for member in voters
-    )
     if running >= quorum:
         state = "split"
     elif running + rejecting >= quorum:
@@ -40,7 +41,7 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
     elif facts.state is ClusterState.UNKNOWN:
         state = "unknown"
     else:
-        state = "stopped" if running + rejecting + stopped >= quorum else "lost"
+        state = "stopped" if Case(facts, Answers()).may_serve else "lost"
     yield Finding(id="no-leader", remedy="", facts={"state": state, "alive": running, "count": len(voters)})
 
 
@@ -58,6 +59,8 @@ def member_down(facts: Facts) -> Iterator[Finding]:
             fields |= {"state": "crash-loop", "count": str(member.crashes)}
         elif member.health is Health.LAGGING and not member.responds:
             fields["variant"] = "starting"
+        elif member.stranger is not None:
+            fields |= {"variant": "stranger", "name": member.stranger.name}
         elif member.health is Health.UNSTARTED and member.host.is_running:
             fields["variant"] = "running"
         elif member.health is Health.DOWN and not member.client_urls:
@@ -129,10 +132,18 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:
-    if facts.missing_members is not None and not facts.rivals and not any(copy.is_missed for copy in facts.copies):
-        yield facts.missing_members
+    if facts.missing_members is not None and not facts.rivals and not facts.has_missed_copies:
+        yield _with_rejoin_command(facts, facts.missing_members)
     if facts.removed_here is not None:
         yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})
+
+
+def _with_rejoin_command(facts: Facts, finding: Finding) -> Finding:
+    if not facts.are_copies_read:  # the missing members may have more writes than the cluster
+        return replace(finding, remedy=RECOVER)
+    if facts.mislisted_members and facts.unlisted_servers:
+        return replace(finding, remedy=rejoin_action(facts, facts.unlisted_servers[0]).line)
+    return finding
 
 
 def member_hidden(facts: Facts) -> Iterator[Finding]:
@@ -142,9 +153,11 @@ def member_hidden(facts: Facts) -> Iterator[Finding]:
         return
     witness = facts.leader.name if facts.leader else next((member.name for member in facts.responding), "")
     for member in unreachable:
-        url = member.client_urls[0]
+        url = (member.client_urls or member.peer_urls)[0]
         fields = {"reason": member.error, "other": witness, "url": url}
-        if _may_be_misadvertised(member, facts.responding):
+        if not member.client_urls:
+            fields["state"] = "nameless"
+        elif _may_be_misadvertised(member, facts.responding):
             fields["state"] = "advertised"
         yield Finding(id="member-hidden", about=member.name, remedy=url_test_command(url), facts=fields)
 

@@ -14,8 +14,10 @@ from balsad.balsadm.doctor.checks.availability import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
 from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts, address, is_loopback, urls_of
 from balsad.balsadm.survey.table.blockers import url_test_command
+from balsad.balsadm.survey.table.situation import RECOVER
 
 T = TypeVar("T")
+_DEFAULT_PEER_PORT: Final = "2380"
 _IN_SYNC: Final = 1000
 _REFUSED: Final = "connection refused"
 _CLOCK_SKEW_S_MAX: Final = 1.0
@@ -43,6 +45,11 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
         if member.cluster_id != common and member.name not in rivals:
             fields = {"found": member.cluster_id, "wanted": common, **host_fields(member)}
             yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
+    strangers = {member.name: member.stranger for member in facts.members if member.stranger is not None}
+    for name, stranger in strangers.items():
+        if stranger.name not in rivals:
+            fields = {"state": "stranger", "name": stranger.name, "found": stranger.cluster_id, "wanted": common}
+            yield Finding(id="cluster-mismatch", about=name, severity="error", remedy="", facts=fields)
     for rival in facts.rivals[:1]:
         state = "ahead" if rival.is_member else "rival"
         fields = {"state": state, "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
@@ -50,7 +57,7 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
     # No member has these addresses: the list of endpoints is wrong, not the cluster.
     endpoints = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"
     for endpoint, id in facts.foreign_endpoints.items():
-        if id != common:
+        if id != common and all(id != stranger.cluster_id for stranger in strangers.values()):
             remedy, fields = endpoints if facts.has_quorum else "", {"found": id, "wanted": common}
             if remedy:
                 fields["state"] = "endpoint"
@@ -60,7 +67,7 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
         remedy, otherwise = f'id = "{common}"', ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
-            remedy, otherwise = "balsadm restore latest", remedy
+            remedy, otherwise = RECOVER, remedy
             fields["variant"] = "behind"
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
 
@@ -172,6 +179,8 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
     client_addresses = {address(url) for member in facts.members for url in member.client_urls}
     can_reach_peers = any(not member.peer_error for member in running)
     for member in running:
+        if _client_url_on_peer_port(facts, member) is not None:
+            continue
         url = member.peer_urls[0]
         is_elsewhere = urlsplit(url).hostname != urlsplit(f"//{address(member.endpoint)}").hostname
         fields = {"url": url, "id": member.id}
@@ -184,8 +193,37 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         yield Finding(id="peer-url", about=member.name, remedy=url_test_command(url), facts=fields)
 
 
+def _client_url_on_peer_port(facts: Facts, member: MemberFacts) -> str | None:
+    """Find a client URL that is also the member's peer URL, if the client URL is the wrong one of the two.
+
+    A response there proves nothing, because etcd before 3.6 also serves gRPC on its peer port.
+    """
+    if member.host.peer_listen_urls:
+        peer_ports = set(map(_port_of, member.host.peer_listen_urls))
+    else:
+        peer_ports = {_DEFAULT_PEER_PORT}
+        for other in facts.members:
+            peer_ports |= set(map(_port_of, other.peer_urls)) - set(map(_port_of, other.client_urls))
+    for url in member.client_urls:
+        if address(url) in map(address, member.peer_urls) and _port_of(url) in peer_ports:
+            return url
+    return None
+
+
+def _port_of(url: str) -> str:
+    return address(url).rpartition(":")[2]
+
+
+def _advertise_flag(url: str) -> str:
+    return f"--advertise-client-urls={quote(url.partition(':')[0])}://HOST:PORT"
+
+
 def client_url_shared(facts: Facts) -> Iterator[Finding]:
-    """Members that advertise only one and the same client URL. If all do, it may be a load balancer's."""
+    """Find client URLs that are a peer URL, or that several members have. If all do, it may be a load balancer's."""
+    for member in facts.members:
+        if (url := _client_url_on_peer_port(facts, member)) is not None:
+            fields = {"state": "peer-port", "members": member.name}
+            yield Finding(id="client-url-shared", about=url, remedy=_advertise_flag(url), facts=fields)
     urls = [url for member in facts.members for url in dict.fromkeys(member.client_urls)]
     shared = [url for url, count in Counter(urls).items() if count > 1]
     started = [member for member in facts.members if member.client_urls]
@@ -195,7 +233,7 @@ def client_url_shared(facts: Facts) -> Iterator[Finding]:
         is_wrong_host = is_loopback(url, or_unspecified=True) and not all(map(is_loopback, members[0].peer_urls))
         is_load_balancer = len(members) == len(started) and not is_wrong_host
         if not is_load_balancer and any(set(member.client_urls) <= set(shared) for member in members):
-            remedy = f"--advertise-client-urls={quote(url.partition(':')[0])}://HOST:PORT"
+            remedy = _advertise_flag(url)
             fields = {"members": ", ".join(member.name for member in members)}
             yield Finding(id="client-url-shared", about=url, remedy=remedy, facts=fields)
 

@@ -130,7 +130,7 @@ def _is_start_enough(context: Context, gone: frozenset[str]) -> bool:
     """Ask the table of situations. A survey changes the endpoints of its session, so it gets one of its own."""
     with closing(SilentContext(context)) as silent:
         try:
-            facts = survey_members(silent, Depth(uses_ssh=True, is_thorough=True, skipped=gone)).facts
+            facts = survey_members(silent, Depth.ALL_HOSTS, skipped=gone).facts
         except Problem:  # The answer only adds a hint to a plan that the operator has asked for.
             return False
     return Case(facts, Answers(gone=gone)).can_serve

@@ -82,7 +82,7 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
 def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberStatus) -> None:
     """Members that have restarted empty list the one that still has the data as never started."""
     with output.muted():
-        facts = take_survey(PlainSources(session, output), Depth(uses_ssh=True, is_thorough=True)).facts
+        facts = take_survey(PlainSources(session, output), Depth.ALL_HOSTS).facts
     for copy in facts.copies:
         if copy.is_missed and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)

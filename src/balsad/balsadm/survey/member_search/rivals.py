@@ -1,132 +1,189 @@
-"""Asks the addresses that no healthy member explains: a second cluster there may accept writes too."""
+"""Decides whether there are two clusters: asks the addresses that no healthy member explains, and judges who responds.
+
+A server is a rival if all three hold:
+
+    it belongs here     it has a member's address, lists one of the members, or is set up for this cluster
+    it is separate      it has another cluster ID, or the same ID with a leader and a member list of its own
+    it matters          it has writes, or it accepts them and no other rule would notice it
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.cluster.members import MemberStatus, reach, run_concurrently, single_endpoint, why_unreachable
-from balsad.balsadm.cluster.probing import probe_endpoint
+from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
+from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.readings.cluster import Facts, Unread, address
-from balsad.balsadm.survey.readings.host import Rival
-from balsad.client.messages import Member, MemberListResponse, StatusResponse
-from balsad.errors import RequestError
+from balsad.balsadm.survey.readings.cluster import (
+    Facts,
+    MemberFacts,
+    Unread,
+    address,
+)
+from balsad.balsadm.survey.readings.host import (
+    EMPTY_REVISION,
+    Rival,
+    Stranger,
+)
 
-_CONNECT_S: Final = 1.5
-_REQUEST_S: Final = 3.0
-
-
-@dataclass(frozen=True, slots=True)
-class _Response:
-    endpoint: str
-    status: StatusResponse
-    listed: MemberListResponse
+_RECORDS_ASKED: Final = 3
 
 
 def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()) -> Facts:
-    """Adds the rivals, the cluster IDs at unexplained endpoints, and the endpoints that do not respond.
+    """Add the rivals, the strangers at nameless members' addresses, and the result for each unexplained endpoint.
 
     `related` are the endpoints of servers whose settings or files name this cluster's members.
     """
-    advertised = {address(url) for member in facts.members for url in member.client_urls}
-    unexplained = [url for url in facts.endpoints if address(url) not in advertised]
-    leaders = [member.endpoint for member in facts.members if member.role == "leader"]
-    suspects = [member.endpoint for member in facts.members if member.health is Health.FOREIGN]
-    former = [url for url in _former_endpoints(session) if address(url) not in advertised] if asks_former else []
-    former += [url for url in related if address(url) not in advertised]
-    urls = list(dict.fromkeys([*unexplained, *suspects, *former, *(leaders if len(leaders) > 1 else ())]))
+    unexplained = _unadvertised(facts, facts.endpoints)
+    urls = [*unexplained, *_suspect_endpoints(facts), *_unadvertised(facts, related)]
+    if asks_former:
+        urls += _unadvertised(facts, _former_endpoints(session))
     if not urls:
         return facts
+    results = session.call(ask_servers(session.client, urls))
+    reports = [result for result in results.values() if isinstance(result, ServerReport)]
 
-    async def ask(endpoint: str) -> _Response | str:
-        try:
-            async with single_endpoint(session.client, endpoint) as client:
-                await reach(client, _CONNECT_S)
-                status = await client.maintenance.status(timeout=_REQUEST_S)
-                return _Response(endpoint, status, await client.cluster.members(linearizable=False, timeout=_REQUEST_S))
-        except RequestError as error:
-            return why_unreachable(error.__cause__ or error)
+    # A server that lists this machine's member belongs here, even if that member's own data has forgotten it.
+    detected = session.connection.detected
+    if detected is not None:
+        related = [*related, *(report.endpoint for report in reports if report.member_at(detected.peer_urls))]
+    facts = with_reports(facts, reports, related)
 
-    results = dict(zip(urls, session.call(run_concurrently(session.client, map(ask, urls))), strict=True))
-    responses = [result for result in results.values() if isinstance(result, _Response)]
-    silent = [
-        Unread(source="endpoints", about=url, reason=result, is_fault=False)
-        for url in unexplained
-        if isinstance(result := results[url], str) and session.connection.detected is None
-    ]
-    rivals = {rival.name: rival for response in responses if (rival := _as_rival(response, facts, related))}
-    rivals |= {rival.name: rival for rival in facts.rivals}
-    taken = {rival.endpoint for rival in rivals.values()}
-    others = [response for response in responses if response.endpoint in unexplained and response.endpoint not in taken]
-    return replace(
-        facts,
-        rivals=tuple(rivals.values()),
-        foreign_endpoints={response.endpoint: f"{response.status.header.cluster_id:x}" for response in others},
-        unread=(*facts.unread, *silent),
-    )
+    rival_endpoints = {rival.endpoint for rival in facts.rivals}
+    cluster_ids, unread = {}, list(facts.unread)
+    for url in unexplained:
+        result = results[url]
+        if isinstance(result, Unknown):
+            if detected is None:  # the operator has named this endpoint
+                unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))
+        elif url not in rival_endpoints and not _is_second_address(result, reports, rival_endpoints):
+            cluster_ids[url] = f"{result.id.cluster_id:x}"
+    return replace(facts, foreign_endpoints=cluster_ids, unread=tuple(unread))
 
 
-def with_members_ahead(facts: Facts, session: ClusterSession, members: Sequence[MemberStatus]) -> Facts:
-    """A member's db file may have writes that the others lost. The hashes at a common revision do not show that.
+def _is_second_address(report: ServerReport, reports: Sequence[ServerReport], endpoints: set[str]) -> bool:
+    """Whether the same server has also responded at one of these endpoints."""
+    return any(other.id == report.id and other.endpoint in endpoints for other in reports)
 
-    No member of one history has reported a higher revision than a linearizable read returns afterwards.
-    """
-    served = [member for member in members if member.is_healthy and member.probe is not None and member.probe.served]
-    if len({member.revision for member in served}) < 2:
-        return facts
-    lowest = min(served, key=lambda member: member.revision)
-    again = session.call(probe_endpoint(session.client, lowest.member, lowest.endpoint, lowest.cluster_id, _REQUEST_S))
-    if again.status is None or not again.probe.served:
-        return facts
-    ahead = [
-        Rival(
-            name=member.name,
-            endpoint=member.endpoint,
-            cluster_id=member.cluster_id,
-            revision=member.revision,
-            is_member=True,
-        )
-        for member in facts.members
-        if member.health is Health.HEALTHY and member.revision > again.status.header.revision
-    ]
-    return replace(facts, rivals=(*facts.rivals, *ahead))
+
+# ---- where to ask
+
+
+def _unadvertised(facts: Facts, urls: Sequence[str]) -> list[str]:
+    advertised = {address(url) for member in facts.members for url in member.client_urls}
+    return [url for url in urls if address(url) not in advertised]
+
+
+def _suspect_endpoints(facts: Facts) -> list[str]:
+    """List the members' addresses at which something other than the member may run."""
+    known_urls = [url for member in facts.members for url in member.client_urls]
+    urls = []
+    for member in facts.members:
+        if member.health is Health.FOREIGN:
+            urls.append(member.endpoint)
+        elif member.health is Health.UNSTARTED:
+            urls += likely_client_urls(member.peer_urls, known_urls)
+    leaders = [member.endpoint for member in facts.members if member.role == "leader"]
+    return urls + leaders if len(leaders) > 1 else urls
 
 
 def _former_endpoints(session: ClusterSession) -> list[str]:
-    """A host that was declared lost may return, and its member with it."""
-    recorded = [url for record in session.recorded[-3:] for member in record.members for url in member.client_urls[:1]]
-    detected = session.connection.detected
-    return [*recorded, *(detected.initial_endpoints if detected else ())]
+    """List where earlier members have served. A host that was declared lost may return, and its member with it."""
+    urls: list[str] = []
+    for record in session.recorded[-_RECORDS_ASKED:]:
+        for member in record.members:
+            urls += member.client_urls[:1]
+    if session.connection.detected is not None:
+        urls += session.connection.detected.initial_endpoints
+    return urls
 
 
-def _as_rival(response: _Response, facts: Facts, related: Sequence[str]) -> Rival | None:
-    """--force-new-cluster keeps the cluster ID. Such a server has a leader, and a member list of its own."""
-    header, members = response.status.header, response.listed.members
-    cluster_id = f"{header.cluster_id:x}"
-    own_ids = {member.cluster_id for member in facts.members if member.is_alive}
-    is_same_list = {f"{member.ID:x}" for member in members} == {member.id for member in facts.members}
-    other_leaders = {member.leader_id for member in facts.members if member.is_alive} - {0, response.status.leader}
-    has_split = bool(response.status.leader) and bool(other_leaders) and not is_same_list
-    peer_urls = {url for member in facts.members for url in member.peer_urls}
-    at_address = [member.name for member in facts.members if member.endpoint == response.endpoint]
-    is_related = bool(at_address) or any(url in peer_urls for member in members for url in member.peerURLs)
-    own = next((member for member in members if header.member_id == member.ID), Member())
-    # A restore without --initial-cluster gives every host the same IDs. Each then publishes its own client URL.
-    is_twin = len(members) == 1 and any(
-        member.is_alive and member.id == f"{own.ID:x}" and set(member.client_urls).isdisjoint(own.clientURLs)
-        for member in facts.members
-    )
-    if header.revision <= 1 or not (is_related or response.endpoint in related):
+# ---- what the responses mean; pure
+
+
+def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequence[str] = ()) -> Facts:
+    """Add the rivals and the strangers among these servers."""
+    rivals: dict[str, Rival] = {}
+    members = list(facts.members)
+    for report in reports:
+        if (rival := _as_rival(report, facts, related)) is not None:
+            rivals[rival.name] = rival
+        if (displaced := _displaced_member(report, facts)) is not None:
+            stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
+            members[facts.members.index(displaced)] = replace(displaced, stranger=stranger)
+    for known in facts.rivals:
+        rivals[known.name] = known
+    return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
+
+
+def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Rival | None:
+    """Apply the three tests at the top."""
+    named = next((member for member in facts.members if member.endpoint == report.endpoint), None)
+    nameless = _displaced_member(report, facts)
+    our_peer_urls = [url for member in facts.members for url in member.peer_urls]
+    shares_address = named is not None or report.member_at(our_peer_urls) is not None
+    is_set_up_here = report.endpoint in related
+    if not shares_address and not is_set_up_here:
         return None
-    if cluster_id in own_ids and not (has_split or is_twin):
+
+    is_twin = _is_twin(report, facts)
+    if not (_is_other_cluster(report, facts) or is_twin or _has_split_off(report, facts)):
         return None
+
+    if report.revision <= EMPTY_REVISION:
+        if named is not None or nameless is not None:
+            return None  # it is a member without data
+        if not report.leader_id or not (is_twin or is_set_up_here):
+            return None
+
     return Rival(
-        name=next(iter(at_address), own.name or response.endpoint),
-        endpoint=response.endpoint,
-        cluster_id=cluster_id,
-        revision=header.revision,
-        is_apart=is_twin or not is_related,
+        name=named.name if named is not None else report.own_entry.name or report.endpoint,
+        endpoint=report.endpoint,
+        cluster_id=f"{report.id.cluster_id:x}",
+        revision=report.revision,
+        is_apart=is_twin or not shares_address,
+        is_twin=is_twin,
+        listed_peer_url=None if nameless is None else nameless.peer_urls[0],
     )
+
+
+def _identify_as(report: ServerReport, member: MemberFacts) -> Occupant:
+    return identify(report.id, ServerId(int(member.cluster_id, 16), int(member.id, 16)))
+
+
+def _is_other_cluster(report: ServerReport, facts: Facts) -> bool:
+    return all(_identify_as(report, member) is Occupant.OTHER_CLUSTER for member in facts.members if member.is_alive)
+
+
+def _displaced_member(report: ServerReport, facts: Facts) -> MemberFacts | None:
+    """Find the nameless member whose peer URL this server uses for another cluster."""
+    if _is_other_cluster(report, facts):
+        for member in facts.members:
+            if member.health is Health.UNSTARTED and set(member.peer_urls).intersection(report.own_entry.peerURLs):
+                return member
+    return None
+
+
+def _is_twin(report: ServerReport, facts: Facts) -> bool:
+    """Whether the server is alone in its cluster, and has the IDs of a member that serves at other URLs.
+
+    A package's first start, or a restore without --initial-cluster, gives every host the same IDs.
+    """
+    if len(report.members) != 1:
+        return False
+    for member in facts.members:
+        if member.is_alive and _identify_as(report, member) is Occupant.MEMBER:
+            return set(member.client_urls).isdisjoint(report.own_entry.clientURLs)
+    return False
+
+
+def _has_split_off(report: ServerReport, facts: Facts) -> bool:
+    """Whether the server has a leader and a member list of its own. --force-new-cluster keeps the cluster ID."""
+    our_leaders = {member.leader_id for member in facts.members if member.is_alive and member.leader_id}
+    has_other_leader = bool(report.leader_id) and bool(our_leaders - {report.leader_id})
+    their_ids = {f"{member.ID:x}" for member in report.members}
+    return has_other_leader and their_ids != {member.id for member in facts.members}

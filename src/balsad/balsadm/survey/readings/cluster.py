@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.copies.model import DataCopy
-from balsad.balsadm.survey.readings.host import HostEvidence, Rival
+from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence, Rival, Stranger
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.timelines.health import BackupHealth
@@ -46,18 +47,21 @@ class MemberFacts:
     is_zombie: bool = False
     """Whether it was removed from the cluster and is listed again."""
     host: HostEvidence = field(default_factory=HostEvidence)
+    stranger: Stranger | None = None
     crashes: int = 0
     """How often it was restarted, if it is in a crash loop."""
     crash_log: str = ""
     """The command that shows its last crash."""
     peer_error: str = ""
     """Why none of its peer URLs accepts a connection from this machine; empty if one does, or if none was tried."""
+
+    # ---- its own status: meaningful only if it `responds`
     leader_id: int = 0
     version: str = ""
     size: int = 0
     in_use: int = 0
     quota: int = 0
-    """0 if it is unknown or disabled. The status has it from etcd 3.6 on; the metrics always have it."""
+    """Its quota in bytes; 0 if it reports none. The status has it from etcd 3.6 on; the metrics always have it."""
     revision: int = 0
     applied: int = 0
     term: int = 0
@@ -67,8 +71,23 @@ class MemberFacts:
 
     @property
     def has_id(self) -> bool:
-        """False if only settings name it."""
+        """Whether its ID is known. That of a member which only settings name is not."""
         return self.id != "0"
+
+    @property
+    def has_name(self) -> bool:
+        """Whether the member list has a unique name for it. Otherwise `name` is its ID."""
+        return self.name != self.id
+
+    @property
+    def known_revision(self) -> int | None:
+        """The revision that it reports, or else that of its db file."""
+        return self.revision if self.responds else self.host.revision
+
+    @property
+    def last_index(self) -> int | None:
+        """The last entry that it is known to have. The log of a running member may be longer."""
+        return self.applied or self.host.log_index
 
     @property
     def responds(self) -> bool:
@@ -106,17 +125,17 @@ class KeyHash:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Divergence:
-    """How a member's hash differs from that of the others."""
+    """How a member's data differs from that of the others."""
 
     other: str
     revision: int
     is_outvoted: bool
-    """False in a tie, where the leader's hash is the reference."""
+    """Whether a majority has other data. False in a tie, where the leader's hash is the reference."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CertificateFacts:
-    """`about` is a member or a file. `host` is the address it was shown at, empty for a file."""
+    """A certificate. `about` is a member or a file. `host` is the address that presented it, empty for a file."""
 
     about: str
     expires_at: float
@@ -166,11 +185,17 @@ class MachineFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OpenRepair:
+    """An operation that is running, or was interrupted."""
+
     id: str
     is_running: bool
     changed_members: frozenset[str] | None = None
     """The members that it may have stopped on purpose; None for all."""
     admits_renewal: bool = False
+    """Whether certificates may be renewed before it has finished."""
+
+    def may_have_changed(self, member: str) -> bool:
+        return self.changed_members is None or member in self.changed_members
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -186,6 +211,9 @@ class Unread:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
+    """Everything that is known about one cluster: the input of the checks and of the table of situations."""
+
+    # ---- known before any member is contacted
     now: float
     title: str = ""
     recorded_id: str = ""
@@ -195,6 +223,8 @@ class Facts:
     credentials: Mapping[str, str] = field(default_factory=dict)
     """The ETCDCTL_* variables that select balsadm's TLS files and user. They never contain a password."""
     repair: OpenRepair | None = None
+
+    # ---- from the survey
     state: ClusterState | None = None
     """None if the members are not known."""
     members: tuple[MemberFacts, ...] = ()
@@ -206,19 +236,28 @@ class Facts:
     """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False
     installed: tuple[KnownMember, ...] = ()
-    """The servers that are set up for this cluster at peer URLs that its member list lacks."""
+    """The servers that are set up for this cluster at peer URLs that its member list lacks.
+
+    Only those that run have client URLs.
+    """
     has_errors: bool = False
     """Whether a check has found an error."""
     local_obstacle: str = ""
     """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
     refused_access: Refusal | None = None
-    """Of ssh or sudo, if that is why the members or their certificates are unknown."""
+    """The refusal of ssh or sudo, if that is why the members or their certificates are unknown."""
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
     alarms: Mapping[str, str] = field(default_factory=dict)
     """Alarms by the member's id."""
+    behind: Mapping[str, Divergence] = field(default_factory=dict)
+    """By name: the members that have applied the whole log, and still lack revisions that a quorum has."""
+
+    # ---- mostly from the doctor, for the checks that need it
     has_users: bool | None = None
     hashes: tuple[KeyHash, ...] = ()
+    unknown_hashes: Mapping[str, Unknown] = field(default_factory=dict)
+    """By member: why its hash is missing."""
     certificates: tuple[CertificateFacts, ...] = ()
     ca_file: tuple[str, str] | None = None
     """The path of --cacert, and the PEM text of its relevant CAs."""
@@ -237,10 +276,10 @@ class Facts:
     """Members that the cluster file lists, and that the cluster has lost."""
     backup_health: BackupHealth | None = None
     copy_health: BackupHealth | None = None
-    """Of the second target."""
+    """The health of the second target."""
     machine: MachineFacts | None = None
     sample: ClusterSample | None = None
-    """The last few seconds."""
+    """The load of the last few seconds."""
     unread: tuple[Unread, ...] = ()
 
     @property
@@ -266,27 +305,80 @@ class Facts:
         return second if second is not None and (first is None or second.is_better_than(first)) else first
 
     @property
-    def restorable_revision(self) -> int:
-        """What `restore latest` would yield; 0 without a backup."""
+    def restorable_revision(self) -> int | None:
+        """The revision that `restore latest` would yield, if it would succeed."""
         health = self.newest_backups
-        return 0 if health is None or health.is_of_other_cluster else health.latest_revision
+        if health is None or health.is_of_other_cluster:
+            return None
+        return health.latest_revision or None
+
+    @property
+    def unknown_backups(self) -> Unknown | None:
+        """Why no backup target could be read, although one is configured."""
+        if self.newest_backups is None:
+            for unread in self.unread:
+                if unread.source == "backups" and unread.is_fault:
+                    return Unknown(unread.reason.rstrip("."))
+        return None
+
+    @property
+    def expired_certificates(self) -> list[CertificateFacts]:
+        return [certificate for certificate in self.certificates if certificate.expires_at <= self.now]
+
+    @property
+    def has_missed_copies(self) -> bool:
+        """Whether a copy has, or may have, writes that the cluster lacks."""
+        return any(copy.is_missed for copy in self.copies)
+
+    def copy_named(self, name: str) -> DataCopy | None:
+        return next((copy for copy in self.copies if copy.name == name), None)
+
+    @property
+    def unlisted_servers(self) -> list[KnownMember]:
+        """The servers that are set up for this cluster, and are not members."""
+        names = {member.name for member in self.members}
+        return [server for server in self.installed if server.name not in names]
+
+    @property
+    def mislisted_members(self) -> list[KnownMember]:
+        """The members that are listed at another peer URL than their settings have, such as etcd's default."""
+        names = {member.name for member in self.members}
+        return [server for server in self.installed if server.name in names]
+
+    @property
+    def unverified_members(self) -> list[MemberFacts]:
+        """The members whose hash, host or files could not be read."""
+        unverified = []
+        for member in self.members:
+            host = member.host
+            is_unread = host.access.has_failed or host.unread_files is not None
+            is_unseen = not member.responds and host.access is not HostAccess.EXAMINED
+            if is_unread or is_unseen or member.name in self.unknown_hashes:
+                unverified.append(member)
+        return unverified
 
     @property
     def divergent(self) -> dict[str, Divergence]:
-        """By member. Only hashes with the same compaction revision are comparable."""
-        leader, divergent = "" if self.leader is None else self.leader.name, {}
+        """By name: the members whose data differs from that of the others, by their hashes or else their revisions."""
+        divergent: dict[str, Divergence] = {}
         for compacted in sorted({key_hash.compacted for key_hash in self.hashes}):
-            comparable = [key_hash for key_hash in self.hashes if key_hash.compacted == compacted]
-            comparable.sort(key=lambda key_hash: key_hash.member != leader)
-            ((common, count),) = Counter(key_hash.hash for key_hash in comparable).most_common(1)
-            other = next(key_hash.member for key_hash in comparable if key_hash.hash == common)
-            for key_hash in comparable:
-                if key_hash.hash != common:
-                    is_outvoted = 2 * count > len(comparable)
-                    divergent[key_hash.member] = Divergence(
-                        other=other, revision=key_hash.revision, is_outvoted=is_outvoted
-                    )
-        return divergent
+            # Only hashes with the same compaction revision are comparable.
+            divergent |= self._vote([key_hash for key_hash in self.hashes if key_hash.compacted == compacted])
+        return divergent or dict(self.behind)
+
+    def _vote(self, hashes: Sequence[KeyHash]) -> dict[str, Divergence]:
+        """Find the members that do not have the most common hash. In a tie, the leader's is the reference."""
+        counts = Counter(key_hash.hash for key_hash in hashes)
+        leader = None if self.leader is None else self.leader.name
+        reference = max(hashes, key=lambda key_hash: (counts[key_hash.hash], key_hash.member == leader))
+        # A member whose hash is unknown could be on either side.
+        is_majority = 2 * counts[reference.hash] > len(hashes) + len(self.unknown_hashes)
+        divergence = Divergence(other=reference.member, revision=reference.revision, is_outvoted=is_majority)
+        return {key_hash.member: divergence for key_hash in hashes if key_hash.hash != reference.hash}
+
+    @property
+    def divergent_members(self) -> list[MemberFacts]:
+        return [member for member in self.members if member.name in self.divergent]
 
     def peer_of(self, member: MemberFacts) -> str:
         """The leader's name if this member is known to run; otherwise empty."""
@@ -338,6 +430,7 @@ def _member(probed: MemberStatus) -> MemberFacts:
 
 
 def urls_of(flags: Mapping[str, str], name: str) -> list[str]:
+    """Split the value of a flag that is a list of URLs."""
     return [url.strip() for url in flags.get(name, "").split(",") if url.strip()]
 
 
@@ -345,7 +438,7 @@ address = address_of
 
 
 def is_loopback(url: str, *, or_unspecified: bool = False) -> bool:
-    """`or_unspecified`: also 0.0.0.0 and ::, by which a client reaches its own machine."""
+    """Whether a URL leads to the client's own machine. `or_unspecified` also counts 0.0.0.0 and ::."""
     from ipaddress import ip_address  # imported late: `status` rarely needs it
 
     host = address(url).rpartition(":")[0].strip("[]")

@@ -1,14 +1,18 @@
-"""What a member's host shows about it, as plain values. `host_evidence.py` gathers them."""
+"""What a member's host shows about it, as plain values. `host_visits` gathers them."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
+    from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.survey.member_files.positions import DataPosition
+
+EMPTY_REVISION: Final = 1
+"""The revision of a store to which no key was ever written."""
 
 
 class HostAccess(StrEnum):
@@ -27,8 +31,15 @@ class HostAccess(StrEnum):
     UNMANAGED = "unmanaged"
     """A distribution runs the member, and has no unit on the host that could be examined."""
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether a visit was attempted, and got no shell."""
+        return self in (HostAccess.UNREACHABLE, HostAccess.DENIED, HostAccess.CHANGED_KEY)
+
 
 class DataState(Enum):
+    """Whether a member could start with its files."""
+
     UNKNOWN = auto()
     PRESENT = auto()
     """Its files exist, and nothing that was read shows damage."""
@@ -50,58 +61,78 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostEvidence:
+    """The result of a visit to one member's host. Only the first group is meaningful unless `access` is EXAMINED."""
+
+    # ---- the visit
     access: HostAccess = HostAccess.NOT_VISITED
     host: str = ""
-    """Its name in messages."""
+    """The host's name in messages."""
     reason: str = ""
     """Why the host was not examined, why the data is not usable, or the fatal line of the log."""
     command: str = ""
-    """What would let the examination go further."""
+    """A command that would let the examination go further."""
     is_refused: bool = False
     """Whether only the access has failed, so that nothing suggests that the host is lost."""
     is_pod: bool = False
-    """Only `recover` reads its files, because that starts a helper pod."""
+    """Whether the member is a pod. Only `recover` reads its files, because that starts a helper pod."""
+    obstacle: Obstacle | None = None
+
+    # ---- the member's process and its log messages
     is_running: bool = False
     has_failed: bool = False
     """Whether its last run ended with a fatal error."""
     has_failed_on_settings: bool = False
     """Whether that error is known to have nothing to do with its data."""
+    logs_rejection: bool = False
+    """Whether it logs that a peer's certificate is from an unknown CA."""
+    has_bad_certificate: bool = False
+    """Whether it logs that a certificate has expired or lacks an address."""
     log_command: str = ""
-    data: DataState = DataState.UNKNOWN
-    lacks_log: bool = False
-    """Whether its WAL is absent, rather than unreadable."""
-    data_dir: str = ""
-    other_data_dir: str = ""
-    """A directory nearby that has a member's data, if its own has none."""
-    position: DataPosition | None = None
-    """What its files show, if they were read."""
+    stop_command: str = ""
+    """The command that stops it. It is set only together with `data_of` or `skips_entries`."""
+
+    # ---- its settings
     installed_name: str = ""
     """The name in its settings. The member list has it only once the member has joined."""
-    revision: int = 0
-    """Of its data; 0 if unknown."""
-    data_of: str = ""
-    """The ID of the member whose data it has, if that is another one."""
-    stop_command: str = ""
-    """Only with `data_of` or `skips_entries`."""
-    skips_entries: bool = False
-    """Whether it serves with a db file that is ahead of its log. It takes new entries for ones that it has applied."""
-    has_served: bool = False
-    """Whether its data says that it has published its name, which a member does when it first serves."""
-    log_end: tuple[int, int] = (0, 0)
-    """The term and index of its last entry; zeros if unknown."""
-    obstacle: Obstacle | None = None
+    peer_listen_urls: tuple[str, ...] = ()
     addresses: tuple[str, ...] = ()
     """The host's addresses, only if it no longer has the one at which the member listens."""
     forces_new_cluster: bool = False
     """Whether its next start would remove all other members."""
+
+    # ---- its data
+    data: DataState = DataState.UNKNOWN
+    data_dir: str = ""
+    other_data_dir: str = ""
+    """A directory nearby that has a member's data, if its own has none."""
+    unread_files: Unknown | None = None
+    """Why an attempt to read its files has failed."""
+    position: DataPosition | None = None
+    """What its files show, if they were read."""
+    revision: int | None = None
+    """The revision of its db file, if that was read."""
+    log_index: int | None = None
+    """The index of the last entry of its WAL, if that was read."""
+    lacks_log: bool = False
+    """Whether its WAL is absent, rather than unreadable."""
+    has_served: bool = False
+    """Whether its data says that it has published its name, which a member does when it first serves."""
+    data_of: str = ""
+    """The member ID in its data, if that data is another member's or another cluster's."""
+    other_cluster_id: str | None = None
+    """The cluster ID in its data, if that is another cluster."""
+
+    # ---- faults of a member that still serves
+    skips_entries: bool = False
+    """Whether its db file is ahead of its WAL. It then takes new entries for ones that it has applied."""
     deleted_path: str = ""
-    """The db file or the log of a serving member, if that was deleted since its start."""
+    """Its db file or its WAL, if that was deleted since its start."""
     full_disk: Obstacle | None = None
-    """Of a serving member, which exits when one of its files must grow."""
-    logs_rejection: bool = False
-    """Whether its log says that a peer's certificate is from an unknown CA."""
-    has_bad_certificate: bool = False
-    """Whether its log says that a certificate has expired or lacks an address."""
+    """Set if its disk is full, so that it exits when one of its files must grow."""
+
+    @property
+    def has_empty_store(self) -> bool:
+        return self.revision == EMPTY_REVISION
 
     @property
     def is_hidden_from_clients(self) -> bool:
@@ -110,8 +141,16 @@ class HostEvidence:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Stranger:
+    """A server of another cluster that runs at the address of a member without a name."""
+
+    name: str
+    cluster_id: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Rival:
-    """A server with writes of another cluster or history, whose member list shares an address with this cluster's."""
+    """A running server that belongs to this cluster by its address or its settings, but has a history of its own."""
 
     name: str
     endpoint: str
@@ -121,3 +160,11 @@ class Rival:
     """Whether it also follows this cluster's leader."""
     is_apart: bool = False
     """Whether only the settings on the hosts connect it with this cluster's members."""
+    is_twin: bool = False
+    """Whether it has the same IDs as a member, because both were created alone with etcd's default peer URL."""
+    listed_peer_url: str | None = None
+    """The peer URL of the member without a name at whose address it runs."""
+
+    @property
+    def is_empty(self) -> bool:
+        return self.revision <= EMPTY_REVISION

@@ -1,9 +1,17 @@
 """The rules of the table of situations, which `survey/situations.py` lists in their order. Everything here is pure.
 
-situation.py   what a rule returns
-actions.py     what `balsadm recover` can do about it
-case.py        what a rule receives
-sources.py     rules that choose between copies of the data
-blockers.py    rules for causes outside the data
-members.py     rules for single members of a cluster that has a quorum
+A rule is a function that takes a `Case` and yields a `Situation` for each match.
+
+case.py              what a rule receives; member_condition.py classifies each member for it
+situation.py         what a rule returns; actions.py has what `balsadm recover` can do about it
+
+open_operations.py   rules while an operation is unfinished
+unexamined.py        rules for readings that have failed
+blockers.py          rules for causes outside the data
+moved_hosts.py       the rule for hosts with new addresses
+members.py           rules for single members of a cluster that has a quorum
+history_choice.py    the rule for a copy that has writes which the cluster lacks
+sources.py           rules that choose the data of a new cluster
+
+copy_order.py        which copy is the best; rebuilds.py turns the chosen one into an action
 """

@@ -20,11 +20,14 @@ RUNNING: Final = (
 STARTABLE: Final = (Condition.STOPPED, Condition.HUNG)
 NOT_EXAMINED: Final = (Condition.UNVISITED, Condition.UNEXAMINED, Condition.UNMANAGED)
 INTACT: Final = (*RUNNING, *STARTABLE)
+"""The conditions of members that have usable data."""
 ADDRESS: Final = "ADDRESS"
 """The placeholder for an address that only the operator knows."""
 
 
 class Case:
+    """The input of every rule."""
+
     def __init__(self, facts: Facts, answers: Answers) -> None:
         self.facts = facts
         self.answers = answers
@@ -32,15 +35,23 @@ class Case:
         self.quorum = quorum_of(len(facts.voters))
 
     def having(self, *conditions: Condition) -> list[MemberFacts]:
+        """List the members that are in one of these conditions."""
         return [member for member, condition in self.conditions if condition in conditions]
 
     def have_quorum(self, *conditions: Condition) -> bool:
-        return sum(not member.is_learner for member in self.having(*conditions)) >= self.quorum
+        """Whether the voters in these conditions are a majority."""
+        voters = [member for member in self.having(*conditions) if not member.is_learner]
+        return len(voters) >= self.quorum
 
     @property
     def can_serve(self) -> bool:
-        """Whether it has a quorum, or a start is enough for one."""
+        """Whether the cluster has a quorum, or a start is enough for one."""
         return self.facts.has_quorum or self.have_quorum(*INTACT)
+
+    @property
+    def may_serve(self) -> bool:
+        """Whether a start could be enough, if the members that are blocked or were not examined have their data."""
+        return self.can_serve or self.have_quorum(*INTACT, *NOT_EXAMINED, Condition.BLOCKED)
 
     @property
     def lost(self) -> list[MemberFacts]:
@@ -53,4 +64,5 @@ def names_of(members: Sequence[MemberFacts]) -> tuple[str, ...]:
 
 
 def gone_flag(members: Sequence[MemberFacts]) -> tuple[str, ...]:
+    """Return the arguments that declare the hosts of these members lost."""
     return option("gone", *names_of(members))

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 
 _OLD_S: Final = 7 * 86400
-_GENERATIONS: Final = {Relation.PREDECESSOR: -1, Relation.SUCCESSOR: 1}
-"""What clients have written to an emptied cluster does not outweigh the data that it has lost."""
+
+
+# ---- which copies count
 
 
 def is_old(time: float, now: float) -> bool:
@@ -17,14 +18,15 @@ def is_old(time: float, now: float) -> bool:
 
 
 def has_old_data(current: CurrentData) -> bool:
-    """An unknown age is not old."""
+    """Whether the members are known to have had their data for over a week."""
     return current.origin is not None and is_old(current.origin.created_at, current.now)
 
 
 def is_leftover(copy: DataCopy, now: float) -> bool:
-    if copy.kind is CopyKind.MEMBER or copy.is_running:
+    """Whether no member uses the copy, and its last write is known to be over a week old."""
+    if copy.kind is CopyKind.MEMBER or copy.is_running or not copy.written_at:
         return False
-    return bool(copy.written_at) and is_old(copy.written_at, now)
+    return is_old(copy.written_at, now)
 
 
 def is_outdated(copy: DataCopy, current: CurrentData) -> bool:
@@ -33,38 +35,60 @@ def is_outdated(copy: DataCopy, current: CurrentData) -> bool:
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
-    """Whether the operator or a repair has chosen against the copy."""
+    """Whether the operator or a repair has chosen against the copy. An unknown revision or time shows no choice."""
     choices = current.choices
     if copy.mark in choices.marks and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
-    if choices.rebuilt_at is not None and 0 < copy.revision < choices.rebuilt_at:
+    if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:
         return True
-    until = choices.until.get(copy.kind)
-    return until is not None and 0 < copy.written_at <= until
+    declined_until = choices.until.get(copy.kind)
+    if declined_until is None or not copy.written_at:
+        return False
+    return copy.written_at <= declined_until
+
+
+# ---- their order
+
+
+class _Merit(NamedTuple):
+    """The criteria for the best copy, the most important first. A higher value is better."""
+
+    is_unsettled: bool
+    is_trusted: bool
+    is_from_before_empty_start: bool
+    """What clients have written to an emptied cluster does not outweigh the data that it has lost."""
+    is_not_from_empty_start: bool
+    is_recent: bool
+    """False for an old file of another history. After an outage has replaced the members' data, it is not outdated."""
+    gained_keys: int
+    is_current_history: bool
+    """With as many keys on both sides, the current data stays."""
+    is_end_of_its_history: bool
+    usable_revisions: int
+    preferred_kind: int
+    is_intact: bool
 
 
 def ranked(copies: Iterable[DataCopy]) -> list[DataCopy]:
-    """The best first. Keys order different histories, and the revision orders the copies of one.
+    """Sort copies, the best first. Keys order different histories, and the revision orders the copies of one."""
+    return sorted(copies, key=_merit, reverse=True)
 
-    An outage can replace the members' data, so that no leftover is outdated. Recent data still comes before it.
-    """
 
-    def order(copy: DataCopy) -> tuple[int, ...]:
-        is_other_history = copy.comparison is not None and copy.comparison.is_forked
-        return (
-            copy.is_settled,
-            not copy.is_trusted,
-            _GENERATIONS.get(copy.relation, 0),
-            copy.is_leftover and copy.relation in (Relation.PREDECESSOR, Relation.DIVERGED),
-            -_gain(copy),
-            is_other_history or copy.relation is Relation.DIVERGED,  # in a tie, the current data stays
-            bool(copy.continued_by),
-            copy.missing_revisions - copy.revision,
-            list(CopyKind).index(copy.kind),
-            copy.is_damaged,
-        )
-
-    return sorted(copies, key=order)
+def _merit(copy: DataCopy) -> _Merit:
+    is_forked = copy.comparison is not None and copy.comparison.is_forked
+    return _Merit(
+        is_unsettled=not copy.is_settled,
+        is_trusted=copy.is_trusted,
+        is_from_before_empty_start=copy.relation is Relation.PREDECESSOR,
+        is_not_from_empty_start=copy.relation is not Relation.SUCCESSOR,
+        is_recent=not (copy.is_leftover and copy.relation in (Relation.PREDECESSOR, Relation.DIVERGED)),
+        gained_keys=_gain(copy),
+        is_current_history=not is_forked and copy.relation is not Relation.DIVERGED,
+        is_end_of_its_history=not copy.continued_by,
+        usable_revisions=copy.revision - copy.missing_revisions,
+        preferred_kind=-list(CopyKind).index(copy.kind),
+        is_intact=not copy.is_damaged,
+    )
 
 
 def _gain(copy: DataCopy) -> int:
@@ -72,6 +96,7 @@ def _gain(copy: DataCopy) -> int:
     if copy.comparison is None:
         return 0
     gain = len(copy.comparison.theirs.own) - len(copy.comparison.ours.own)
+    # Within one history, the earlier state has only the keys that were deleted later. Those are no gain.
     if copy.relation is Relation.AHEAD:
         return max(gain, 0)
     return min(gain, 0) if copy.relation is Relation.CONTAINED else gain

@@ -15,25 +15,39 @@ from balsad.balsadm.survey.readings.host import DataState, HostAccess
 
 
 class Condition(Enum):
+    """What a member's API and its host show together."""
+
     SERVING = auto()
     WAITING = auto()
     """It runs, and cannot reach a leader."""
     LAGGING = auto()
     REJECTING = auto()
+    """TLS or authentication fails with it."""
     NOT_LISTENING = auto()
     """It has a process, but its client URL does not lead to it."""
     STOPPED = auto()
+    """It has its data, and no process."""
     HUNG = auto()
     BLOCKED = auto()
+    """Its host shows an obstacle, such as a full disk."""
     MOVED = auto()
+    """Its host has another address now."""
     WITHOUT_DATA = auto()
+    """Its data is missing, damaged, divergent or not its own."""
     ABSENT = auto()
+    """Its host does not respond, or was declared lost."""
     BLANK = auto()
+    """Its host has no etcd."""
     UNVISITED = auto()
+    """It does not respond, and this survey does not visit its host."""
     UNEXAMINED = auto()
+    """It does not respond, and the visit to its host has failed."""
     UNMANAGED = auto()
+    """It does not respond, and only a Kubernetes distribution can control it."""
     UNSTARTED = auto()
+    """The member list has no client URL for it, and usually no name."""
     ZOMBIE = auto()
+    """It was removed, and is listed again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +58,12 @@ class Answers:
     addresses: Mapping[str, str] = field(default_factory=dict)
     """By member: the new address of its host or, if that is lost, the host that replaces it."""
     source: str = ""
+
+    def new_host_of(self, name: str) -> str | None:
+        """Return the address to which a member's host has moved, without the ssh user."""
+        if name not in self.addresses or name in self.gone:
+            return None
+        return SshAddress.parse(self.addresses[name]).host
 
 
 _BY_HEALTH: Final = {
@@ -56,6 +76,7 @@ _BY_HEALTH: Final = {
 
 
 def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Condition:
+    """Classify a member. The first test that applies decides, so causes come before their symptoms."""
     host, health = member.host, member.health
     if member.is_zombie:
         return Condition.ZOMBIE
@@ -67,8 +88,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.BLOCKED
     if host.addresses or has_new_address(member, answers):
         return Condition.MOVED
-    is_corrupt = health is Health.CORRUPT or facts.alarms.get(member.id) == "CORRUPT" or member.name in facts.divergent
-    if is_corrupt or health is Health.FOREIGN or (host.is_running and host.data is DataState.OUTDATED):
+    if _runs_with_wrong_data(member, facts):
         return Condition.WITHOUT_DATA
     if health in (Health.HEALTHY, Health.UNREACHABLE):
         return Condition.SERVING
@@ -79,28 +99,49 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
     return _BY_HEALTH.get(health) or _condition_on_host(member)
 
 
+def _runs_with_wrong_data(member: MemberFacts, facts: Facts) -> bool:
+    """Whether the member is corrupt, or runs on the data of another member or cluster."""
+    if member.health is Health.UNSTARTED:
+        return False  # it cannot be replaced by its name, so it has a rule of its own
+    if member.health in (Health.CORRUPT, Health.FOREIGN):
+        return True
+    if facts.alarms.get(member.id) == "CORRUPT" or member.name in facts.divergent:
+        return True
+    return member.host.is_running and member.host.data is DataState.OUTDATED
+
+
 def has_new_address(member: MemberFacts, answers: Answers) -> bool:
-    address = SshAddress.parse(answers.addresses.get(member.name, "")).host
-    is_other = bool(address) and all(urlsplit(url).hostname != address for url in member.peer_urls)
-    return is_other and member.host.access is HostAccess.EXAMINED and member.name not in answers.gone
+    """Whether the operator has given another address for the member's host, and the member was found there."""
+    new_host = answers.new_host_of(member.name)
+    if new_host is None or member.host.access is not HostAccess.EXAMINED:
+        return False
+    return all(urlsplit(url).hostname != new_host for url in member.peer_urls)
 
 
 def _condition_on_host(member: MemberFacts) -> Condition:
-    """Of a member that does not respond."""
-    host, is_hung = member.host, member.health is Health.HUNG
-    match host.access:
-        case HostAccess.EXAMINED if host.is_pod and host.data is DataState.UNKNOWN:
-            return Condition.UNEXAMINED
-        case HostAccess.EXAMINED if host.is_running:
-            return Condition.HUNG if is_hung else Condition.NOT_LISTENING
-        case HostAccess.EXAMINED:
-            return Condition.STOPPED if host.data is DataState.PRESENT else Condition.WITHOUT_DATA
-        case HostAccess.NOT_VISITED:
-            return Condition.ABSENT if member.health is Health.DOWN and not member.crashes else Condition.UNVISITED
-        case HostAccess.UNREACHABLE if not is_hung:
-            return Condition.ABSENT
-        case HostAccess.BLANK if not is_hung:
-            return Condition.BLANK
-        case HostAccess.UNMANAGED:
-            return Condition.UNMANAGED
-    return Condition.UNEXAMINED
+    """Classify a member that does not respond by what its host shows."""
+    access = member.host.access
+    if access is HostAccess.EXAMINED:
+        return _condition_on_examined_host(member)
+    if access is HostAccess.NOT_VISITED:
+        is_host_silent = member.health is Health.DOWN and not member.crashes
+        return Condition.ABSENT if is_host_silent else Condition.UNVISITED
+    if access is HostAccess.UNMANAGED:
+        return Condition.UNMANAGED
+    if member.health is Health.HUNG:  # it accepts connections, so its host is neither off nor blank
+        return Condition.UNEXAMINED
+    if access is HostAccess.UNREACHABLE:
+        return Condition.ABSENT
+    return Condition.BLANK if access is HostAccess.BLANK else Condition.UNEXAMINED
+
+
+def _condition_on_examined_host(member: MemberFacts) -> Condition:
+    host = member.host
+    is_data_unknown = host.data is DataState.UNKNOWN
+    if host.is_pod and is_data_unknown:  # its volume was not read
+        return Condition.UNEXAMINED
+    if host.is_running:
+        return Condition.HUNG if member.health is Health.HUNG else Condition.NOT_LISTENING
+    if is_data_unknown:
+        return Condition.UNEXAMINED
+    return Condition.STOPPED if host.data is DataState.PRESENT else Condition.WITHOUT_DATA

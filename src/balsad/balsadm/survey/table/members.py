@@ -6,12 +6,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.table.actions import (
     AddOnHost,
+    Operate,
     RecoverMember,
     RecoverSpace,
     RemoveLost,
+    Reset,
     RestoreCopy,
     UnsetForce,
 )
@@ -22,6 +26,7 @@ from balsad.balsadm.survey.table.case import (
     names_of,
 )
 from balsad.balsadm.survey.table.member_condition import Condition
+from balsad.balsadm.survey.table.rebuilds import member_entries
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,
@@ -31,27 +36,32 @@ from balsad.balsadm.survey.table.situation import (
     recover_with,
     repaired_by,
 )
+from balsad.balsadm.survey.table.unexamined import ask_for_access_first
 
 _RESCUE_FILE: Final = "./rescued.db"
 
 
 def forced(case: Case) -> Iterator[Situation]:
+    """Remove `force-new-cluster` from a serving member, whose next start would drop all others."""
     for member in case.having(Condition.SERVING):
         if member.host.forces_new_cluster:
             yield repaired_by(UnsetForce(member.name), SituationId.FORCED, member.name)
 
 
 def full(case: Case) -> Iterator[Situation]:
+    """Free space in a database that has reached its quota."""
     if "NOSPACE" in case.facts.alarms.values():
         yield repaired_by(RecoverSpace(), SituationId.FULL)
 
 
 def corrupt(case: Case) -> Iterator[Situation]:
+    """Have the operator compare the hashes if a CORRUPT alarm does not show which member is wrong."""
     if "CORRUPT" in case.facts.alarms.values() and not case.having(Condition.WITHOUT_DATA):
         yield Situation(SituationId.CORRUPT, (case.facts.title,), case.facts.etcdctl("endpoint", "hashkv"))
 
 
 def without_data(case: Case) -> Iterator[Situation]:
+    """Replace a member's unusable data with that of the others. In a tie of hashes, the operator must agree."""
     for member in case.having(Condition.WITHOUT_DATA):
         if (divergence := case.facts.divergent.get(member.name)) and not divergence.is_outvoted:
             yield offered(RecoverMember(member.name), SituationId.DIVERGENT_TIE, member.name)
@@ -60,6 +70,7 @@ def without_data(case: Case) -> Iterator[Situation]:
 
 
 def lost_hosts(case: Case) -> Iterator[Situation]:
+    """Ask whether an unreachable or blank host is lost for good, and then remove its member."""
     for member in case.lost:
         yield Situation(
             SituationId.BLANK if member in case.having(Condition.BLANK) else SituationId.ABSENT,
@@ -72,54 +83,101 @@ def lost_hosts(case: Case) -> Iterator[Situation]:
 
 
 def unstarted(case: Case) -> Iterator[Situation]:
-    """Members that have restarted empty list the one that has the data as unstarted. Only its host shows that."""
+    """Decide about each member that the list has without a client URL, and usually without a name."""
     for member in case.having(Condition.UNSTARTED):
-        host, removal = member.host, RemoveLost(member.id)  # refused if it has started since
-        joining = RecoverMember(host.installed_name, "".join(member.peer_urls[:1]))
-        if host.access is HostAccess.NOT_VISITED or (host.data is DataState.PRESENT and not host.revision):
-            yield Situation(SituationId.UNVISITED, (member.name,), RECOVER)
-        elif host.installed_name and (host.has_served or host.data in (DataState.DAMAGED, DataState.OUTDATED)):
-            yield repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
-        elif host.installed_name and host.data is DataState.MISSING and not host.is_running:
-            yield replace(offered(joining, SituationId.UNJOINED, member.name), otherwise=removal.line)
-        else:
-            yield offered(removal, SituationId.UNSTARTED, member.name)
+        yield _nameless_member(member)
+
+
+def _nameless_member(member: MemberFacts) -> Situation:
+    """Judge by what is on the member's host, because a missing name does not prove that it has never started.
+
+    Members that have restarted empty list the one that still has the data without a name. So do some upgraded ones.
+    """
+    host, names = member.host, (member.name,)
+    removal = RemoveLost(member.id)  # refused if it has started since
+    has_unread_data = host.data is DataState.PRESENT and host.revision is None
+    if host.access is HostAccess.NOT_VISITED or has_unread_data:
+        return Situation(SituationId.UNVISITED, names, RECOVER)
+    if host.is_refused:
+        return ask_for_access_first(member, removal)
+
+    name = host.installed_name
+    if not name and member.stranger is not None:
+        name = member.stranger.name
+    if not name:  # nothing is set up at its address
+        return offered(removal, SituationId.UNSTARTED, member.name)
+
+    joining = RecoverMember(name, member.peer_urls[0])
+    if member.stranger is not None or host.data in (DataState.DAMAGED, DataState.OUTDATED):
+        return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
+    if host.is_running and (host.has_served or host.position is None):  # it may be serving at an unknown URL
+        return Situation(SituationId.NOT_LISTENING, names, host.log_command, otherwise=joining.line)
+    if host.has_served:
+        return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
+    if host.data is DataState.MISSING and not host.is_running:
+        return replace(offered(joining, SituationId.UNJOINED, member.name), otherwise=removal.line)
+    return offered(removal, SituationId.UNSTARTED, member.name)
 
 
 def zombies(case: Case) -> Iterator[Situation]:
-    """Recovering one would overwrite the member that took its place."""
+    """Remove the entry of a member that is listed again. Recovering it would overwrite the one that took its place."""
     for member in case.having(Condition.ZOMBIE):
         yield Situation(SituationId.ZOMBIE, (member.id,), case.facts.etcdctl("member", "remove", member.id))
 
 
 def deleted_files(case: Case) -> Iterator[Situation]:
-    for member in (member for member in case.having(Condition.SERVING) if member.host.deleted_path):
-        facts = {"path": member.host.deleted_path, "host": member.host.host}
-        if member.host.deleted_path.endswith("/snap/db"):  # a defragmentation writes the open database to a new file
+    """Recreate the files that were deleted under a serving member, while it still has them open."""
+    for member in case.having(Condition.SERVING):
+        path = member.host.deleted_path
+        if not path:
+            continue
+        facts = {"path": path, "host": member.host.host}
+        if path.endswith("/snap/db"):  # a defragmentation writes the open database to a new file
             yield repaired_by(RecoverSpace(keep="all"), SituationId.FILES_DELETED, member.name, **facts)
-        elif case.facts.voters == [member]:
-            command = f"{case.facts.etcdctl('snapshot', 'save', _RESCUE_FILE)} && {RestoreCopy(_RESCUE_FILE).line}"
+        elif case.facts.voters == [member]:  # no other member can supply its data
+            save = case.facts.etcdctl("snapshot", "save", _RESCUE_FILE)
+            command = f"{save} && {RestoreCopy(_RESCUE_FILE).line}"
             yield Situation(SituationId.ONLY_LOG_DELETED, (member.name,), command, facts=facts)
         else:
             yield repaired_by(RecoverMember(member.name), SituationId.FILES_DELETED, member.name, **facts)
 
 
 def replacements(case: Case) -> Iterator[Situation]:
+    """Add a lost member again on the host that the operator has named, once it has been removed."""
     for name, address in case.answers.addresses.items():
         if name in case.answers.gone and name not in names_of(case.facts.members):
             yield repaired_by(AddOnHost(name, address), SituationId.REPLACEMENT, name)
 
 
 def removed(case: Case) -> Iterator[Situation]:
-    """A StatefulSet says which members there should be. On a host, only the operator knows."""
-    for name in (finding.about for finding in case.facts.replica_findings if finding.id == "pod-not-member"):
-        if name not in case.answers.gone:
-            yield repaired_by(RecoverMember(name), SituationId.REMOVED, name)
-    if (member := case.facts.removed_here) is not None and member.name not in case.answers.gone:
-        yield offered(RecoverMember(member.name, member.peer_urls[0]), SituationId.REMOVED, member.name)
+    """Bring back servers that the member list lacks.
+
+    A StatefulSet says which members there should be. On a host, only the operator knows.
+    """
+    facts, gone = case.facts, case.answers.gone
+    for finding in facts.replica_findings:
+        if finding.id == "pod-not-member" and finding.about not in gone:
+            yield repaired_by(RecoverMember(finding.about), SituationId.REMOVED, finding.about)
+
+    servers = [] if facts.removed_here is None else [facts.removed_here]
+    if facts.mislisted_members:
+        # A stopped server may be a leftover. One that runs is meant to be a member, and can never join by itself.
+        servers += [server for server in facts.unlisted_servers if server.client_urls]
+    for server in servers:
+        if server.name not in gone:
+            yield offered(rejoin_action(facts, server), SituationId.REMOVED, server.name)
+
+
+def rejoin_action(facts: Facts, server: KnownMember) -> Operate:
+    """Return the repair that makes an unlisted server a member."""
+    if len(facts.members) == 1 and facts.mislisted_members:
+        # A new voter could not reach the only member at its listed URL, and would cost it the quorum.
+        return Reset(facts.members[0].name, members=member_entries(facts, [*facts.installed, server]))
+    return RecoverMember(server.name, server.peer_urls[0])
 
 
 def full_disks(case: Case) -> Iterator[Situation]:
+    """Have the operator free space on the disk of a member that still serves."""
     for member in case.having(Condition.SERVING):
         if (disk := member.host.full_disk) is not None:
             facts = {"host": member.host.host, **disk.facts}
@@ -127,8 +185,11 @@ def full_disks(case: Case) -> Iterator[Situation]:
 
 
 def healthy(case: Case) -> Iterator[Situation]:
+    """Conclude if no other rule has matched. `members` are those in which a fault could not have been seen."""
     facts = case.facts
     all_serve = facts.has_quorum and len(case.having(Condition.SERVING)) == len(facts.members)
-    has_all_writes = not facts.rivals and not any(copy.is_missed for copy in facts.copies)
-    is_healthy = all_serve and has_all_writes and not facts.has_errors
-    yield Situation(SituationId.HEALTHY if is_healthy else SituationId.UNEXPLAINED)
+    has_all_writes = not facts.rivals and not facts.has_missed_copies
+    if all_serve and has_all_writes and not facts.has_errors:
+        yield Situation(SituationId.HEALTHY, names_of(facts.unverified_members))
+    else:
+        yield Situation(SituationId.UNEXPLAINED)

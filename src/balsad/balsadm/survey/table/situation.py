@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
@@ -15,7 +15,7 @@ RECOVER: Final = "balsadm recover"
 
 
 class SituationId(StrEnum):
-    """The values appear in JSON output, and are the last part of the text ID `situation.VALUE`."""
+    """The kind of a situation. The values appear in JSON output, and end the text ID `situation.VALUE`."""
 
     OPERATION_RUNNING = "operation-running"
     INTERRUPTED = "interrupted"
@@ -77,7 +77,7 @@ class SituationId(StrEnum):
 
 
 class Question(StrEnum):
-    """The values are the last part of the text ID `question.VALUE`."""
+    """What only the operator can answer. The values are the last part of the text ID `question.VALUE`."""
 
     NONE = ""
     LOST = "lost"
@@ -90,39 +90,49 @@ class Question(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """`id` and `facts` select and fill the text `situation.ID`, which ends by introducing `command`."""
+    """A diagnosis with its advice.
+
+    `id` and `facts` select and fill the text `situation.ID`, which ends by introducing `command`.
+    """
 
     id: SituationId
     members: tuple[str, ...] = ()
+    """The names of the members or copies that it is about."""
     command: str = ""
+    """The first advice."""
     otherwise: str = ""
-    """For another answer, or if `command` does not help. The text says which."""
+    """The command for another answer, or if `command` does not help. The text says which."""
     action: RecoveryAction | None = None
     """What `recover` runs. None while `question` is open, and if only the operator can act."""
     question: Question = Question.NONE
     offer: Operate | None = None
-    """It becomes the action if the operator agrees."""
+    """The repair that becomes the action if the operator agrees."""
     copies: tuple[DataCopy, ...] = ()
-    """Those between which there is a choice, the advised one first."""
+    """The copies between which there is a choice, the advised one first."""
     facts: Mapping[str, object] = field(default_factory=dict)
     way_back: str = ""
     """If `command` merges a copy: the command that replaces the cluster's data with it instead."""
 
+    def with_facts(self, **facts: object) -> Situation:
+        """Return a copy with more values for its text. `variant` selects the text `situation.ID.VARIANT`."""
+        return replace(self, facts={**self.facts, **facts})
+
     @property
     def fields(self) -> dict[str, object]:
-        """For its text and for JSON output."""
+        """The values that fill its text, and appear in JSON output."""
         return {"id": self.id.value, "members": ", ".join(self.members), **self.facts}
 
 
 def repaired_by(action: Operate, situation_id: SituationId, *members: str, **facts: object) -> Situation:
+    """Build a situation whose action needs no answer from the operator."""
     return Situation(situation_id, members, action.line, action=action, facts=facts)
 
 
 def offered(action: Operate, situation_id: SituationId, *members: str) -> Situation:
-    """The action is run only after the operator has agreed to the condition in the situation's text."""
+    """Build a situation whose action runs only after the operator has agreed to the condition in its text."""
     return Situation(situation_id, members, action.line, question=Question.AGREE, offer=action)
 
 
 def recover_with(*arguments: str) -> str:
-    """The command that answers a question."""
+    """Return the command that answers a question."""
     return command_line("balsadm", "recover", *arguments)

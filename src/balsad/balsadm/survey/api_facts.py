@@ -1,0 +1,129 @@
+"""Builds the facts that need no visit to a host: from this machine's records, the members' API and Kubernetes."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.base.journal import CHANGED_MEMBERS, unfinished
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.cluster.zombies import find_zombies
+from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES, find_missing_members
+from balsad.balsadm.survey.member_search.revision_gaps import with_revision_gaps
+from balsad.balsadm.survey.member_search.rivals import with_rivals
+from balsad.balsadm.survey.readings.cluster import (
+    Facts,
+    MemberFacts,
+    OpenRepair,
+    Unread,
+    members_of,
+)
+
+
+def initial_facts(sources: Sources) -> Facts:
+    """Collect the facts that are known before any member is contacted."""
+    connection, cluster = sources.session.connection, sources.session.connection.cluster
+    obstacle = connection.detected.obstacle if connection.detected else None
+    return Facts(
+        local_obstacle=sources.output.text(f"problem.{obstacle.id}", **obstacle.facts) if obstacle else "",
+        now=time.time(),
+        title=connection.label,
+        recorded_id=sources.session.recorded_id,
+        host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
+        endpoints=connection.endpoints,
+        credentials=connection.etcdctl_credentials,
+        repair=find_open_repair(sources),
+    )
+
+
+def find_open_repair(sources: Sources) -> OpenRepair | None:
+    """Find the cluster's unfinished operation in this machine's journals. It may explain other findings."""
+    try:
+        journals = unfinished(state_dir(os.environ, "repairs"), sources.session.connection.title)
+    except (OSError, Problem):
+        return None  # a user who cannot read the journals has started no repair
+    if not journals:
+        return None
+    journal = journals[-1]
+    names = journal.facts.get(CHANGED_MEMBERS)
+    changed = frozenset(map(str, names)) if isinstance(names, list) else None
+    return OpenRepair(
+        id=journal.id, is_running=journal.is_held, admits_renewal=journal.admits_renewal, changed_members=changed
+    )
+
+
+def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: Depth) -> Facts:
+    """Describe the probed members, and look for servers that their list does not explain."""
+    session, facts = sources.session, initial_facts(sources)
+    if not members:
+        return facts
+    health = cluster_health(members)
+    # Where a member has both alarms, CORRUPT comes last and is kept.
+    alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
+    facts = replace(facts, state=health.state, alarms=alarms, members=_describe_members(session, members))
+    facts = replace(facts, missing_members=find_missing_members(session, members))
+    facts = replace(facts, removed_here=_removed_local_member(session, facts))
+
+    if facts.responding:
+        # A former host that is off would delay every `status`. But a single member is what most fixes by hand leave.
+        asks_former = depth is not Depth.FAILED_HOSTS or len(members) == 1
+        facts = with_rivals(facts, session, asks_former=asks_former)
+    if depth.is_thorough:
+        facts = with_revision_gaps(facts, session, members)
+    if facts.missing_members or facts.rivals or facts.removed_here:
+        facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
+    return _with_replicas(sources, facts)
+
+
+def _describe_members(session: ClusterSession, statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
+    """Convert the probes, mark the zombies, and make the names unique."""
+    members = members_of(statuses)
+    zombie_ids = {f"{zombie.member.ID:x}" for zombie in find_zombies(statuses, session.recorded)}
+    names = [member.name for member in members if member.id not in zombie_ids]
+    described = []
+    for member in members:
+        # A server that runs on a copy of another member's data gives that member its own name.
+        name = member.id if names.count(member.name) > 1 else member.name
+        described.append(replace(member, name=name, is_zombie=member.id in zombie_ids))
+    return tuple(described)
+
+
+def _removed_local_member(session: ClusterSession, facts: Facts) -> KnownMember | None:
+    """Return the member through which the cluster was found, if it still has data and is not in the member list."""
+    detected = session.connection.detected
+    if detected is None or not detected.peer_urls or not detected.has_data:
+        return None
+    if not facts.has_quorum:  # the list may be out of date
+        return None
+    for member in facts.members:
+        if member.name == detected.member or set(member.peer_urls).intersection(detected.peer_urls):
+            return None
+    return KnownMember(name=detected.member, peer_urls=detected.peer_urls)
+
+
+def _with_replicas(sources: Sources, facts: Facts) -> Facts:
+    """For a StatefulSet, add its crash loops, and how its pods differ from the members."""
+    if (statefulset := sources.session.connection.statefulset) is None:
+        return facts
+    from balsad.balsadm.hosts.supervisors.statefulset.replicas import crash_loop, replica_findings
+
+    members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
+
+    def with_crashes(member: MemberFacts, known: KnownMember) -> MemberFacts:
+        crashes, command = crash_loop(statefulset, known) if member.health in (Health.STOPPED, Health.DOWN) else (0, "")
+        return replace(member, crashes=crashes, crash_log=command)
+
+    try:
+        described = tuple(map(with_crashes, facts.members, members))
+        return replace(facts, members=described, replica_findings=tuple(replica_findings(statefulset, members)))
+    except Problem as problem:
+        reason = sources.output.text.reason(problem.id, problem.facts)
+        return replace(facts, unread=(*facts.unread, Unread(source="hosts", about=statefulset.title, reason=reason)))

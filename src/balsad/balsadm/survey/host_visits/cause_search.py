@@ -1,0 +1,95 @@
+"""Looks for the cause outside its data that keeps a member from serving. The first one that is observed is reported.
+
+any member       a full disk; a WAL in another directory
+a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program, a wrong peer URL
+a running one    a wrong peer URL, a wrong client URL, the limit of connections
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.survey.host_visits import listeners, obstacles
+from balsad.balsadm.survey.readings.cluster import (
+    MemberFacts,
+)
+from balsad.balsadm.survey.readings.host import (
+    DataState,
+    HostEvidence,
+    Obstacle,
+)
+from balsad.balsadm.texts import Texts
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CauseSearch:
+    texts: Texts
+    member: MemberFacts
+    installation: Installation
+    evidence: HostEvidence
+    message_id: str
+    """The last error that the member has logged, as an ID from `survey/logs/messages.py`."""
+    has_quorum: bool
+
+    def run(self) -> HostEvidence:
+        """Return the evidence with the cause, if one is found. Raises Problem."""
+        evidence, host = self.evidence, self.installation.host
+        if host.pod:  # its settings and its network are Kubernetes' matter
+            return evidence
+        if obstacle := self._full_disk():
+            return replace(evidence, obstacle=obstacle)
+        if self.installation.service is not None:  # a distribution writes the settings at each start
+            return evidence
+        # With a quorum, a member without a WAL is simply replaced.
+        if evidence.lacks_log and not self.has_quorum and (obstacle := obstacles.log_elsewhere(host)):
+            return replace(evidence, obstacle=obstacle)
+
+        if evidence.is_running:
+            return replace(evidence, obstacle=self._unserved_peer_url() or self._obstacle_to_clients())
+        if addresses := listeners.addresses_if_moved(self.installation):
+            return self._with_lost_address(addresses)
+        return replace(evidence, obstacle=self._obstacle_to_start())
+
+    def _full_disk(self) -> Obstacle | None:
+        if self.evidence.data in (DataState.DAMAGED, DataState.OUTDATED):
+            return None  # moving that data aside may free the disk
+        is_logged = self.message_id == "disk-full"
+        return obstacles.full_disk(self.installation.host, obstacles.WAL_BYTES if is_logged else obstacles.START_BYTES)
+
+    def _with_lost_address(self, addresses: tuple[str, ...]) -> HostEvidence:
+        """Decide whether the host has moved, or the member's settings are those of another host."""
+        has_listed_address = any(hostname_of(url) in addresses for url in self.member.peer_urls)
+        if has_listed_address:
+            return replace(self.evidence, obstacle=listeners.other_settings(self.member, self.installation))
+        return replace(self.evidence, addresses=addresses)
+
+    def _obstacle_to_start(self) -> Obstacle | None:
+        installation = self.installation
+        obstacle = (
+            listeners.taken_port(installation, self.message_id)
+            or obstacles.foreign_owner(installation.host, self.message_id)
+            or obstacles.wrong_setting(installation, self.texts)
+        )
+        if obstacle is not None:
+            return obstacle
+        if self.evidence.data is DataState.PRESENT:
+            return obstacles.broken_program(installation) or self._unserved_peer_url()
+        # Without data, its listed peer URL matters only if it will be replaced at that URL.
+        if self.has_quorum and self.member.health is not Health.UNSTARTED:
+            return self._unserved_peer_url()
+        return None
+
+    def _unserved_peer_url(self) -> Obstacle | None:
+        if self.member.leader_id:  # its peers do reach it
+            return None
+        return listeners.unserved_peer_url(self.member, self.installation, is_running=self.evidence.is_running)
+
+    def _obstacle_to_clients(self) -> Obstacle | None:
+        if self.member.health is Health.STOPPED:  # its client URL refuses connections
+            return listeners.unserved_client_url(self.member, self.installation)
+        if not self.member.responds:
+            return listeners.connection_limit(self.installation)
+        return None

@@ -1,0 +1,162 @@
+"""Determines whether a member's files are present, intact and its own. All methods raise Problem."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
+from balsad.balsadm.hosts.transport.machine import FilesInUse
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.host_visits import obstacles
+from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
+from balsad.balsadm.survey.inputs import Depth
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.readings.cluster import (
+    MemberFacts,
+)
+from balsad.balsadm.survey.readings.host import (
+    DataState,
+    HostEvidence,
+)
+
+# The IDs of etcd's log messages, from `survey/logs/messages.py`.
+_DAMAGE_MESSAGES: Final = frozenset(
+    {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
+)
+_OUTDATED_MESSAGES: Final = frozenset({"member-removed", "data-inconsistent", "foreign-history"})
+_NO_DATA_MESSAGE: Final = "already-bootstrapped"
+DATA_MESSAGES: Final = _DAMAGE_MESSAGES | _OUTDATED_MESSAGES | {_NO_DATA_MESSAGE}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataCheck:
+    """Each method returns the evidence so far, with what the files show."""
+
+    output: Output
+    depth: Depth
+    cluster_id: int
+    """The cluster that the files should belong to, as in `ServerId`."""
+    has_quorum: bool
+
+    def check_stopped(
+        self, evidence: HostEvidence, member: MemberFacts, host: MemberHost, message_id: str
+    ) -> HostEvidence:
+        """Check a member without a process. `message_id` is the last error that it has logged."""
+        if not host.pod:
+            evidence = self._read_files(evidence, member, host)
+            if evidence.data in (DataState.MISSING, DataState.DAMAGED) and evidence.revision is None:
+                evidence = replace(evidence, other_data_dir=obstacles.data_nearby(host))
+        elif self.depth is Depth.REPAIR:
+            try:
+                evidence = self._read_volume(evidence, member, host)
+            except FilesInUse:  # Kubernetes has started it meanwhile
+                return replace(evidence, is_running=True)
+        if evidence.obstacle is not None:
+            return evidence
+        return self._with_logged_error(evidence, message_id)
+
+    def check_running(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+        """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
+        is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)
+        if is_explained or not self.depth.is_thorough or host.pod:
+            return evidence
+        try:
+            read = self._read_files(evidence, member, host)
+        except Problem as problem:
+            return replace(evidence, unread_files=unknown_because(self.output.text, problem))
+
+        if read.data_of:  # with another server's data, it never follows the leader
+            return replace(read, data=DataState.OUTDATED)
+        # Without a WAL it tries to join, which needs a quorum and an empty db file.
+        can_join = self.has_quorum and (read.revision is None or read.has_empty_store)
+        if read.lacks_log and not can_join and not member.responds:
+            return read
+        return replace(read, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
+
+    def _read_volume(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+        """Read a pod's files through a helper pod."""
+        self.output.note("pods.reads-volume", pod=host.pod)
+        if obstacle := obstacles.denied_in_pod(host):
+            return replace(evidence, data=DataState.PRESENT, obstacle=obstacle)
+        evidence = self._read_files(evidence, member, host)
+        # A replacement corrects Bitnami's ID file, but needs a quorum. Without one, the data may be the best there is.
+        if evidence.data is DataState.PRESENT and self.has_quorum and (path := wrong_id_file(host, member.id)):
+            return replace(evidence, data=DataState.OUTDATED, reason=self.output.text("evidence.id-file", path=path))
+        return evidence
+
+    def _with_logged_error(self, evidence: HostEvidence, message_id: str) -> HostEvidence:
+        """Believe etcd's own error if the files show no fault. It reads more of them than a survey does."""
+        if evidence.data not in (DataState.PRESENT, DataState.UNKNOWN):
+            return evidence
+        if message_id in _DAMAGE_MESSAGES:
+            return replace(evidence, data=DataState.DAMAGED, reason=self.output.text(f"means.{message_id}"))
+        if message_id in _OUTDATED_MESSAGES:
+            return replace(evidence, data=DataState.OUTDATED, reason=self.output.text(f"means.{message_id}"))
+        if message_id == _NO_DATA_MESSAGE and evidence.data is DataState.UNKNOWN:
+            return replace(evidence, data=DataState.MISSING)
+        return evidence
+
+    def _read_files(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
+        """Read the WAL and the db file, which takes seconds. A quick survey only tests that they exist."""
+        if not self.depth.is_thorough:
+            return replace(evidence, data=_presence(host))
+        try:
+            (position,) = read_positions([host])
+        except OSError as error:  # this machine has no space for a copy of the WAL
+            return replace(evidence, data=_presence(host), unread_files=Unknown(str(error)))
+        evidence = self.judge_files(evidence, member, position)
+        if evidence.data_of:
+            evidence = replace(evidence, stop_command=supervisor_of(host).stop_command())
+        return evidence
+
+    def judge_files(self, evidence: HostEvidence, member: MemberFacts, position: DataPosition) -> HostEvidence:
+        """Decide whose files these are, and then whether they are intact. Contacts no host."""
+        owner_id, cluster_id = f"{position.member_id:x}", f"{position.cluster_id:x}"
+        evidence = replace(
+            evidence,
+            data=DataState.PRESENT,
+            position=position,
+            revision=position.db_revision or None,
+            log_index=position.index or None,
+            has_served=any(listed.id == owner_id and listed.client_urls for listed in position.members),
+        )
+        if not position.fingerprint:
+            return replace(evidence, data=DataState.MISSING)
+
+        # The owner comes first: a copy of a running member's directory is often damaged too.
+        expected = ServerId(self.cluster_id, int(member.id, 16))
+        occupant = identify(ServerId(position.cluster_id, position.member_id), expected)
+        if occupant in (Occupant.OTHER_MEMBER, Occupant.OTHER_CLUSTER):
+            reason = self.output.text("evidence.other-identity", cluster=cluster_id, member=owner_id)
+            evidence = replace(evidence, data=DataState.OUTDATED, reason=reason, data_of=owner_id)
+        if occupant is Occupant.OTHER_CLUSTER:
+            evidence = replace(evidence, other_cluster_id=cluster_id)
+
+        damage = self._find_damage(position)
+        if damage is None or (evidence.data_of and evidence.is_running):
+            return evidence
+        return replace(
+            evidence, data=DataState.DAMAGED, reason=damage, lacks_log=placement.lacks_log(position.fingerprint)
+        )
+
+    def _find_damage(self, position: DataPosition) -> str | None:
+        """Say why a member could not start with these files."""
+        if reason := position.reason or position.db_reason:
+            return reason
+        if not position.db_revision:
+            return self.output.text("evidence.no-database")
+        if position.is_log_truncated:
+            return self.output.text("evidence.log-truncated", index=position.index, applied=position.db_index)
+        return None
+
+
+def _presence(host: MemberHost) -> DataState:
+    return DataState.PRESENT if placement.fingerprint(host) else DataState.MISSING

@@ -1,0 +1,171 @@
+"""Tests whether a member can listen, and does listen, where its peers and clients expect it. Raises Problem."""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.network import assigned_addresses
+from balsad.balsadm.hosts.processes import count_sockets
+from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import Obstacle
+
+_RESERVED_FILES: Final = 150
+"""How many of its open files etcd does not use for client connections."""
+
+# ---- addresses
+
+
+def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
+    """Return the host's addresses if it lacks one at which the member listens, and otherwise none."""
+    server, host = installation.server, installation.host
+    if server is None or not supervisor_of(host).runs_on_host(server):
+        return ()
+    needed = _external_listen_addresses(server)
+    if not needed:
+        return ()
+    assigned = assigned_addresses(machine_of(host))
+    if set(needed) <= set(assigned):
+        return ()
+    return tuple(address for address in assigned if _is_external(address))
+
+
+def other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
+    """Describe settings that listen at an address of another host."""
+    server, host = installation.server, installation.host
+    assert server is not None
+    listened = ", ".join(_external_listen_addresses(server))
+    facts = {"name": server.name, "listened": listened, "url": member.peer_urls[0], "source": server.source}
+    return Obstacle(id="other-settings", command=supervisor_of(host).log_command(), facts=facts)
+
+
+def _external_listen_addresses(server: EtcdServer) -> list[str]:
+    return list(dict.fromkeys(address for address, _ in listen_addresses(server) if _is_external(address)))
+
+
+def _is_external(text: str) -> bool:
+    """Whether the text is an IP address at which other hosts can reach this one."""
+    try:
+        address = ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return not (address.is_loopback or address.is_unspecified or address.is_link_local)
+
+
+# ---- ports
+
+
+def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
+    """Find a second etcd on a stopped member's port or, if the member has logged that, any other program."""
+    host, server = installation.host, installation.server
+    if server is None or not supervisor_of(host).runs_on_host(server):
+        return None
+    for conflict in port_conflicts(find_installed(host, with_containers=False)):
+        if conflict.member.server.data_dir == server.data_dir:
+            finding = conflict.finding
+            return Obstacle(id="second-etcd", command=host.command_from_here(finding.remedy), facts=finding.facts)
+    if message_id != "address-in-use":
+        return None
+    for address, port in listen_addresses(server):
+        listener = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+        if machine_of(host).can_connect(f"//{listener}"):
+            command = host.command_from_here(command_line("ss", "-ltnp", "sport", "=", str(port)))
+            return Obstacle(id="port-taken", command=command, facts={"address": listener})
+    return None
+
+
+def connection_limit(installation: Installation) -> Obstacle | None:
+    """Test whether a running member has as many connections as it accepts. etcd logs nothing about that."""
+    host, process = installation.host, installation.running
+    if process is None:
+        return None
+    count, limit = count_sockets(machine_of(host), process.pid)
+    if not limit or count < limit - _RESERVED_FILES:
+        return None
+    command = host.command_from_here(command_line("ss", "-tnp", "state", "established"))
+    facts = {"count": count, "limit": limit, "reserved": _RESERVED_FILES}
+    return Obstacle(id="connection-limit", command=command, facts=facts)
+
+
+# ---- URLs
+
+
+def other_peer_url(member: MemberFacts, host: MemberHost, listed_urls: frozenset[str]) -> Obstacle | None:
+    """Find a server on the host that is set up for this cluster, at another peer URL than the member was added with."""
+    for installed in find_installed(host):
+        server = installed.server
+        is_for_this_cluster = any(url in listed_urls for _, url in installed.initial_peers)
+        if is_for_this_cluster and server.peer_urls and listed_urls.isdisjoint(server.peer_urls):
+            remove = command_line("balsadm", "member", "remove", member.id, "--gone")
+            add = command_line("balsadm", "recover", "member", server.name, "--peer-url", server.peer_urls[0])
+            facts = {"listed": member.peer_urls[0], "name": server.name, "url": server.peer_urls[0]}
+            return Obstacle(id="other-peer-url", command=f"{remove} && {add}", facts=facts)
+    return None
+
+
+def unserved_peer_url(member: MemberFacts, installation: Installation, *, is_running: bool) -> Obstacle | None:
+    """Find a listed peer URL at which the member's settings do not listen, and to which no proxy leads either."""
+    host, server = installation.host, installation.server
+    listened = _mismatched_setting(installation, "listen-peer-urls", member.peer_urls)
+    if server is None or listened is None:
+        return None
+    url = member.peer_urls[0]
+    if not is_running and url in server.peer_urls:  # a proxy may refuse connections while the member is stopped
+        return None
+    own_ports = {port for _, port in listen_addresses(server)}
+    has_proxy = _port_of(url) not in own_ports and machine_of(host).can_connect(url)
+    if has_proxy:
+        return None
+    facts = {"url": url, "listened": listened, "source": server.source, "member_id": member.id}
+    return Obstacle(id="peer-url-unserved", command=supervisor_of(host).log_command(), facts=facts)
+
+
+def unserved_client_url(member: MemberFacts, installation: Installation) -> Obstacle | None:
+    """Find an advertised client URL at which the member's settings do not listen."""
+    listened = _mismatched_setting(installation, "listen-client-urls", member.client_urls)
+    if listened is None:
+        return None
+    facts = {"url": member.client_urls[0], "listened": listened}
+    return Obstacle(id="client-url-unserved", command=supervisor_of(installation.host).log_command(), facts=facts)
+
+
+def _mismatched_setting(installation: Installation, setting: str, urls: Sequence[str]) -> str | None:
+    """Return the value of a listen setting if it certainly serves none of these URLs."""
+    server = installation.server
+    if server is None or server.settings is None or not supervisor_of(installation.host).runs_on_host(server):
+        return None
+    # A wrapper script may set what the settings lack.
+    default = DEFAULT_LISTEN_URLS[setting] if server.settings.is_direct else ""
+    value = server.flags.get(setting, default)
+    listen_urls = [url.strip() for url in value.split(",")]
+
+    has_variables = "$" in value or "%" in value
+    all_have_ports = all(_port_of(url) for url in [*listen_urls, *urls])
+    if not urls or has_variables or not all_have_ports:
+        return None
+    if any(_may_serve(listen_url, url) for listen_url in listen_urls for url in urls):
+        return None
+    return value
+
+
+def _may_serve(listen_url: str, url: str) -> bool:
+    """Whether a listener can get the connections to a URL. Behind address translation, their hosts differ."""
+    if urlsplit(listen_url).scheme != urlsplit(url).scheme or _port_of(listen_url) != _port_of(url):
+        return False
+    listen_host = hostname_of(listen_url)
+    is_loopback_only = listen_host not in ("0.0.0.0", "::") and is_loopback(listen_host)
+    return not is_loopback_only or is_loopback(hostname_of(url))
+
+
+def _port_of(url: str) -> int | None:
+    port = url.rstrip("/").rpartition(":")[2]
+    return int(port) if url.startswith("http") and port.isdecimal() else None

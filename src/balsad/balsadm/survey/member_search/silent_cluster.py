@@ -1,0 +1,100 @@
+"""Finds and probes the members of a cluster whose endpoints do not supply the member list."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.members import MemberStatus, probe_members
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
+from balsad.balsadm.survey.readings.cluster import (
+    address,
+)
+from balsad.client.messages import Member
+
+
+def find_members(sources: Sources, depth: Depth, gone: Collection[str] = ()) -> Membership:
+    """Take the members from their files, else from the record, else from their settings. There may be none."""
+    session = sources.session
+    recorded = session.recorded[-1] if session.recorded else Membership()
+    if not searches_hosts(session, depth):
+        return recorded
+    # Imported late, so that `status` of a serving cluster starts quickly.
+    from balsad.balsadm.cluster.cluster_client import ClusterClient
+    from balsad.balsadm.survey.member_search.configured import configured_members
+    from balsad.balsadm.survey.member_search.roster import take_roster
+
+    announce_visits(sources, depth, session.connection.endpoints)
+    with suppress(Problem, OSError):  # the visit to each member's host follows, and reports what cannot be read there
+        roster = take_roster(session, ClusterClient(session.client, session.loop, session), gone)
+        if roster.membership.members:
+            return replace(roster.membership, members=(*roster.membership.members, *roster.unstarted))
+    if recorded.members:
+        return recorded
+    return Membership(members=tuple(configured_members(session)))
+
+
+def searches_hosts(session: ClusterSession, depth: Depth) -> bool:
+    """Whether `find_members` reads the members' files. That takes seconds on hosts, and needs helpers for pods."""
+    return session.connection.statefulset is None and (depth.is_thorough or not session.recorded)
+
+
+def probe_known(
+    session: ClusterSession, known: Membership, failure: Problem
+) -> tuple[list[MemberStatus], Problem | None]:
+    """Probe these members at their own addresses. Returns them, and `failure` unless one has supplied the list."""
+    listed = []
+    for number, member in enumerate(known.members, 1):
+        # Verdicts are kept by ID, and settings have none. No real ID is negative.
+        listed.append(_as_list_entry(_with_endpoint(member, session.connection.endpoints), substitute_id=-number))
+    cluster_id = int(known.cluster_id or "0", 16)
+    statuses = session.call(probe_members(session.client, listed, cluster_id, session.timeout_s))
+
+    responding_urls = [status.endpoint for status in statuses if status.is_alive]
+    if responding_urls and failure.code != USAGE:
+        session.add_endpoints(responding_urls)
+        with suppress(Problem):  # the first failure is reported
+            return session.probe(), None
+    for status in statuses:
+        if status.health is Health.UNSTARTED and status.member.name:  # only its client URL is unknown
+            status.health = Health.DOWN
+    return statuses, failure
+
+
+def _with_endpoint(member: KnownMember, endpoints: Sequence[str]) -> KnownMember:
+    """Give a named member without a client URL the endpoint on its host, if there is exactly one."""
+    if member.client_urls or not member.name:
+        return member
+    hosts = {_host_of(url) for url in member.peer_urls}
+    on_its_host = tuple(url for url in endpoints if _host_of(url) in hosts)
+    return replace(member, client_urls=on_its_host) if len(on_its_host) == 1 else member
+
+
+def _host_of(url: str) -> str:
+    return address(url).rpartition(":")[0]
+
+
+def _as_list_entry(member: KnownMember, substitute_id: int = 0) -> Member:
+    return Member(
+        ID=int(member.id, 16) if member.id else substitute_id,
+        name=member.name,
+        peerURLs=list(member.peer_urls),
+        clientURLs=list(member.client_urls),
+        isLearner=member.is_learner,
+    )
+
+
+def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
+    """List the recorded members, each with this error in place of a status."""
+    if not sources.session.recorded:
+        return []
+    statuses = []
+    for member in sources.session.recorded[-1].members:
+        endpoint = member.client_urls[0] if member.client_urls else ""
+        statuses.append(MemberStatus(_as_list_entry(member), endpoint=endpoint, error=error))
+    return statuses

@@ -1,0 +1,78 @@
+"""The rule for hosts that no longer have their members' addresses."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from urllib.parse import urlsplit
+
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.table.actions import (
+    MoveToAddress,
+    RecoverQuorum,
+)
+from balsad.balsadm.survey.table.case import (
+    ADDRESS,
+    Case,
+    names_of,
+)
+from balsad.balsadm.survey.table.member_condition import Condition, has_new_address
+from balsad.balsadm.survey.table.situation import (
+    Question,
+    Situation,
+    SituationId,
+    recover_with,
+)
+
+
+def changed_addresses(case: Case) -> Iterator[Situation]:
+    """Ask for the new addresses. Then move one member at a time or, without a quorum, rebuild the cluster there."""
+    moved, answers = case.having(Condition.MOVED), case.answers
+    if case.facts.has_quorum:
+        for member in moved:
+            situation = _ask_for_addresses(case, [member])
+            if has_new_address(member, answers):
+                situation = replace(situation, action=MoveToAddress(member.name, answers.addresses[member.name]))
+            yield situation
+    elif moved and not case.can_serve:
+        # The hosts that do not respond have probably moved too.
+        silent = [member for member in case.having(Condition.ABSENT) if member.name not in answers.gone]
+        situation = _ask_for_addresses(case, [*moved, *silent])
+        if not silent and all(has_new_address(member, answers) for member in moved):
+            situation = replace(situation, action=_rebuild_at_new_addresses(case))
+        yield situation
+
+
+def _ask_for_addresses(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    entries = [f"{member.name}={_proposed_address(case, member)}" for member in members]
+    command = recover_with("--address", ",".join(entries))
+    return Situation(SituationId.ADDRESS_CHANGED, names_of(members), command, question=Question.ADDRESS)
+
+
+def _proposed_address(case: Case, member: MemberFacts) -> str:
+    """Return the operator's answer, else the host's only address, else a placeholder."""
+    if member.name in case.answers.addresses:
+        return case.answers.addresses[member.name]
+    if len(member.host.addresses) == 1:
+        return member.host.addresses[0]
+    return ADDRESS
+
+
+def _rebuild_at_new_addresses(case: Case) -> RecoverQuorum:
+    """Make a new cluster of the same members and data, at the addresses that the operator has given."""
+    entries = []
+    for member in case.facts.members:
+        if member.is_zombie or not member.peer_urls:
+            continue
+        url = member.peer_urls[0]
+        if (new_host := case.answers.new_host_of(member.name)) is not None:
+            url = _with_host(url, new_host)
+        entries.append(f"{member.name}={url}")
+    return RecoverQuorum(members=tuple(entries), gone=names_of(case.having(Condition.ABSENT)))
+
+
+def _with_host(url: str, host: str) -> str:
+    if ":" in host:  # an IPv6 address
+        host = f"[{host}]"
+    parts = urlsplit(url)
+    return f"{parts.scheme}://{host}:{parts.port}"

@@ -1,0 +1,116 @@
+"""Rules for readings that have failed. Each asks for what is missing, so that no repair is chosen without it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.host import HostAccess
+from balsad.balsadm.survey.table.actions import (
+    Operate,
+)
+from balsad.balsadm.survey.table.blockers import data_repair_command
+from balsad.balsadm.survey.table.case import (
+    NOT_EXAMINED,
+    RUNNING,
+    Case,
+    gone_flag,
+    names_of,
+)
+from balsad.balsadm.survey.table.situation import (
+    RECOVER,
+    Situation,
+    SituationId,
+    recover_with,
+)
+
+
+def not_found(case: Case) -> Iterator[Situation]:
+    """Say that no member is known, unless refused access explains that."""
+    if reason := case.facts.local_obstacle:
+        yield Situation(SituationId.NOT_STARTABLE, facts={"reason": reason})
+    elif case.facts.refused_access is None:
+        yield Situation(SituationId.NOT_FOUND)
+
+
+def refused_access(case: Case) -> Iterator[Situation]:
+    """Ask for ssh or sudo, without which the members or their certificates are unknown."""
+    refusal = case.facts.refused_access
+    if refusal is not None:
+        situation_id = SituationId.CHANGED_KEY if refusal.has_changed_key else SituationId.NO_ACCESS
+        yield Situation(situation_id, tuple(case.facts.endpoints), refusal.test)
+
+
+def unread_hashes(case: Case) -> Iterator[Situation]:
+    """Ask for the missing hashes if members differ, and only the hashes can show which of them is wrong."""
+    facts = case.facts
+    if not facts.unknown_hashes or not _is_difference_undecided(facts):
+        return
+    unknown = next(iter(facts.unknown_hashes.values()))
+    situation = Situation(
+        SituationId.UNCOMPARED, tuple(facts.unknown_hashes), facts={"variant": "hashes", "reason": unknown.reason}
+    )
+    if unknown.needs_login:
+        yield replace(situation, command=recover_with("--user", "root"))
+    elif not case.answers.source:  # a damaged member may never return its hash, so the operator can decide instead
+        yield replace(situation, command=RECOVER, otherwise=recover_with("--from", "MEMBER", "--dry-run"))
+
+
+def _is_difference_undecided(facts: Facts) -> bool:
+    """Whether members are known to differ, and no majority is known to agree."""
+    if facts.divergent:
+        return not all(divergence.is_outvoted for divergence in facts.divergent.values())
+    return any(rival.is_member for rival in facts.rivals)
+
+
+def unexamined_majority(case: Case) -> Iterator[Situation]:
+    """Ask for access to the hosts that could restore the quorum."""
+    members = case.having(*NOT_EXAMINED)
+    if members and not case.have_quorum(*RUNNING):
+        yield _not_examined(case, members)
+
+
+def unexamined_minority(case: Case) -> Iterator[Situation]:
+    """Ask for access to the host of each failed member."""
+    for member in case.having(*NOT_EXAMINED):
+        yield _not_examined(case, [member])
+
+
+def ask_for_access_first(member: MemberFacts, removal: Operate) -> Situation:
+    """Build the situation for a nameless member whose host refuses access. It may run there, or have data."""
+    facts = {"variant": "unstarted"}
+    return Situation(SituationId.NO_ACCESS, (member.name,), member.host.command, removal.line, facts=facts)
+
+
+def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    """Choose the way out by the reason why the first member's host was not examined."""
+    first, names = members[0], names_of(members)
+    host = first.host
+    start_commands = "; ".join(dict.fromkeys(member.start for member in members if member.start))
+    data_repair = data_repair_command(case, first)
+
+    if first.crashes or host.is_pod:
+        return Situation(SituationId.POD, names, first.crash_log or host.log_command, otherwise=data_repair)
+    if host.access is HostAccess.NOT_VISITED:
+        return Situation(SituationId.UNVISITED, names, RECOVER)
+    if host.access is HostAccess.UNMANAGED:
+        facts = {"installer": host.reason}
+        return Situation(SituationId.UNMANAGED, names, start_commands, otherwise=data_repair, facts=facts)
+    if host.access is HostAccess.UNCLEAR:
+        if command := host.command or start_commands:
+            return Situation(SituationId.UNCLEAR, names, command, otherwise=data_repair)
+        return Situation(SituationId.UNCLEAR_START, names, data_repair)
+    return _without_access(case, members)
+
+
+def _without_access(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    host = members[0].host
+    situation_id = SituationId.CHANGED_KEY if host.access is HostAccess.CHANGED_KEY else SituationId.NO_ACCESS
+    situation = Situation(situation_id, names_of(members), host.command)
+
+    # A rebuild must give up all missing hosts at once.
+    maybe_lost = members if case.facts.has_quorum else [*members, *case.lost]
+    if any(member.host.is_refused for member in maybe_lost):
+        return situation  # a host that refuses a login exists
+    return replace(situation, otherwise=recover_with(*gone_flag(maybe_lost)))

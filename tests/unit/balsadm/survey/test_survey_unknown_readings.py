@@ -1,0 +1,75 @@
+"""Each example of a situation, with each of its readings failing in turn."""
+
+import re
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.doctor.checks import with_way_out_first
+from balsad.balsadm.survey.copies.model import Relation
+from balsad.balsadm.survey.readings.cluster import Unread
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
+from balsad.balsadm.survey.situations import situations
+from balsad.balsadm.survey.table.situation import SituationId
+from balsad.balsadm.texts import LANGUAGES, Texts
+from tests.kit.balsadm.surveys import EXAMPLES
+
+TIMED_OUT, REFUSED = Unknown("timed out"), Unknown("permission denied", needs_login=True)
+CLOSED_HOST = HostEvidence(access=HostAccess.DENIED, host="host", command="ssh host true", is_refused=True)
+
+
+def with_host(facts, member, host):
+    """The member's files are no longer among the copies either."""
+    members = tuple(replace(other, host=host) if other is member else other for other in facts.members)
+    return replace(facts, members=members, copies=tuple(copy for copy in facts.copies if copy.name != member.name))
+
+
+def without_hashes(facts, names, unknown):
+    hashes = tuple(key_hash for key_hash in facts.hashes if key_hash.member not in names)
+    return replace(facts, hashes=hashes, unknown_hashes=dict.fromkeys(names, unknown))
+
+
+def failed_readings(facts):
+    """Yield the name of each reading, and the facts of a survey in which it has failed."""
+    for member in facts.members:
+        yield f"host of {member.name}", with_host(facts, member, CLOSED_HOST)
+        if member.host.access is HostAccess.EXAMINED and member.host.data is not DataState.MISSING:
+            data = DataState.UNKNOWN if member.host.is_running or member.host.is_pod else DataState.PRESENT
+            host = replace(member.host, data=data, revision=None, log_index=None, data_of="", skips_entries=False)
+            yield f"files of {member.name}", with_host(facts, member, replace(host, unread_files=TIMED_OUT))
+    names = [key_hash.member for key_hash in facts.hashes]
+    for count, name in enumerate(names, 1):
+        yield f"hash of {name}", without_hashes(facts, [name], TIMED_OUT)
+        yield f"first {count} hashes", without_hashes(facts, names[:count], REFUSED)
+    for copy in facts.copies:
+        unread = replace(copy, comparison=None, unknown=TIMED_OUT, relation=Relation.UNKNOWN)
+        yield (
+            f"keys of {copy.name}",
+            replace(facts, copies=tuple(unread if other is copy else other for other in facts.copies)),
+        )
+    if facts.backup_health is not None:
+        yield "backups", replace(facts, backup_health=None, unread=(Unread(source="backups", about="/b", reason="-"),))
+    if facts.certificates and facts.responding:  # those of a stopped member are read with its host
+        yield "certificates", replace(facts, certificates=())
+
+
+def discards_data(command):
+    return re.match(r"balsadm (recover (member|quorum|reset|data|--from|--gone)|restore|member remove)", command) and (
+        "--dry-run" not in command
+    )
+
+
+@pytest.mark.parametrize(("facts", "situation_id"), [example[:2] for example in EXAMPLES])
+def test_a_failed_reading_never_gives_a_clean_result_or_another_repair_that_discards_data(facts, situation_id):
+    justified = {situation.command for situation in situations(facts)}
+
+    for reading, partial in failed_readings(facts):
+        situation = situations(partial)[0]
+
+        if situation.id is SituationId.HEALTHY and situation_id != "healthy":
+            assert situation.members, f"without the {reading}, nothing is named as unverified"
+        assert situation.command in justified or not discards_data(situation.command), reading
+        for finding in with_way_out_first([], situation):
+            assert finding.remedy == situation.command
+            assert all(Texts(language).finding(finding.id, "", finding.facts) for language in LANGUAGES)
