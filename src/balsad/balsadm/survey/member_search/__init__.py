@@ -1,1 +1,10 @@
-"""Finds out who the members are, and which other servers use their addresses."""
+"""Finds out who the members are, and which other servers use their addresses.
+
+silent_cluster.py    the members for a survey, if no endpoint lists them
+member_hosts.py      the members and their installations, for an operation
+roster.py            the member list on which both rely, from live lists and from the members' files
+roster_search.py     gathers those lists; roster_evidence.py holds them, and selects the cluster
+configured.py        the members that only settings name
+rivals.py            second clusters; revision_gaps.py, members of one cluster with different revisions
+missing_members.py   members of the cluster file that the cluster has lost
+"""

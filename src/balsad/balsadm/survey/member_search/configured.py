@@ -9,30 +9,44 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import configured_host, survey_host
+from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.machine import on_all
 
 
 def configured_members(session: ClusterSession) -> list[KnownMember]:
-    """The members in the settings on the endpoints' hosts. Only those that were found there have client URLs."""
-    endpoints = session.connection.endpoints
-    configured = [member for found in on_all(endpoints, lambda url: _configured_at(session, url)) for member in found]
-    # A member's own settings come last and win: `initial-cluster` elsewhere may have an old address.
-    configured.sort(key=lambda member: bool(member.client_urls))
-    return sorted({member.name: member for member in configured}.values(), key=lambda member: member.name)
+    """List the members in the settings on the endpoints' hosts. Only those that were found there have client URLs."""
+    found = on_all(session.connection.endpoints, lambda endpoint: _server_at(session, endpoint))
+    servers = [server for server in found if server is not None]
+
+    by_name = {}
+    for server in servers:
+        for entry in server.flags.get("initial-cluster", "").split(","):
+            name, _, peer_url = entry.partition("=")
+            if peer_url:
+                by_name[name] = KnownMember(name=name, peer_urls=(peer_url,))
+    # A member's own settings win, because `initial-cluster` on another host may have its old address.
+    for server in servers:
+        by_name[server.name] = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
+    return [by_name[name] for name in sorted(by_name)]
 
 
-def _configured_at(session: ClusterSession, endpoint: str) -> list[KnownMember]:
-    """The member whose settings name this endpoint, and those in its `initial-cluster`."""
+def _server_at(session: ClusterSession, endpoint: str) -> EtcdServer | None:
+    """Find the server whose settings name this endpoint: on the endpoint's host, or on one of the cluster file."""
     url = endpoint if "://" in endpoint else f"//{endpoint}"
-    config = session.connection.cluster
-    names = ["", *(config.settings.get("hosts", {}) if config is not None else ())]
-    for name in names:
-        host = configured_host(name or endpoint, [url], session.connection.host_settings(name))
-        with suppress(Problem):
+    connection = session.connection
+    hosts = [configured_host(endpoint, [url], connection.host_settings(""))]
+    if connection.cluster is not None:
+        for name in connection.cluster.settings.get("hosts", {}):
+            hosts.append(configured_host(name, [url], connection.host_settings(name)))
+
+    for host in hosts:
+        with suppress(Problem):  # another host may have it, and the caller reports if no member is found
             for server in survey_host(host).servers:
-                urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]
-                if urlsplit(url).netloc in {urlsplit(item).netloc for item in urls}:
-                    own = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
-                    pairs = [item.partition("=") for item in server.flags.get("initial-cluster", "").split(",")]
-                    return [*(KnownMember(name=peer, peer_urls=(at,)) for peer, _, at in pairs if at), own]
-    return []
+                if _has_client_url(server, url):
+                    return server
+    return None
+
+
+def _has_client_url(server: EtcdServer, url: str) -> bool:
+    own_urls = [*server.endpoints, *server.flags.get("listen-client-urls", "").split(",")]
+    return any(urlsplit(own).netloc == urlsplit(url).netloc for own in own_urls)

@@ -25,7 +25,7 @@ def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Ins
 
 
 def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | None = None) -> Installation:
-    """`ssh` overrides where the member's host is reached."""
+    """Find out how a member is installed. `ssh` overrides where its host is reached."""
     settings = session.connection.host_settings(member.name)
     if ssh is not None:
         settings["ssh"] = ssh
@@ -33,20 +33,22 @@ def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | N
 
 
 def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
-    """The members that have started at least once; without any data, those in the settings. Raises Problem."""
+    """List the members that have started at least once; without any data, those in the settings. Raises Problem."""
     endpoints = session.connection.endpoints
     roster = take_roster(session, cluster)
     if live := newest(roster.responses, roster.membership.cluster_id):
         session.check_cluster(live.cluster_id)
     if roster.membership.members:
-        return [*roster.membership.members, *(member for member, _ in roster.unexamined if member.peer_urls)]
+        # An unreachable host may have a member too, so an operation must not overlook it.
+        unexamined = [member for member, _ in roster.unexamined if member.peer_urls]
+        return [*roster.membership.members, *unexamined]
     if not (configured := configured_members(session)):
         raise Problem("members-not-found", endpoints=", ".join(endpoints))
     return configured
 
 
 def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
-    """The member with this name or hexadecimal ID."""
+    """Find the member with this name or hexadecimal ID. Raises Problem unless there is exactly one."""
     matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
     if not matches:
         raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
@@ -77,8 +79,8 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
 
 
 def has_data(host: MemberHost) -> bool:
-    """Raises Problem."""
+    """Whether the member's data directory has data. Raises Problem."""
     try:
         return is_directory(machine_of(host), f"{host.data_dir}/member")
-    except FilesInUse:
+    except FilesInUse:  # its pod runs on them
         return True

@@ -9,23 +9,22 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from contextlib import suppress
 from datetime import datetime
 from http.client import HTTPException
 from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import page_tls
+from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, membership_of
-from balsad.balsadm.cluster.members import MemberStatus, call_endpoint, reach, run_concurrently
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.survey.readings.cluster import address
-from balsad.client.client import Client
-from balsad.errors import RequestError
+from balsad.balsadm.survey.table.actions import RecoverMember
 
 _REMOVING_COMMANDS: Final = ("member ", "recover ", "restore")
 LOWERED_STATES: Final = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterState.SINGLE: ClusterState.AT_RISK}
@@ -33,84 +32,109 @@ LOWERED_STATES: Final = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterSta
 
 
 def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus]) -> Finding | None:
+    """Compare a serving cluster with the endpoints and hosts of its cluster file."""
     config, current = session.connection.cluster, membership_of(members, "")
-    if config is None or session.connection.statefulset is not None or not any(peer.is_healthy for peer in members):
+    if config is None or session.connection.statefulset is not None:
         return None
+    is_other_cluster = session.recorded_id not in ("", current.cluster_id)
+    if is_other_cluster or not any(member.is_healthy for member in members):
+        return None
+
     advertised = {address(url) for member in current.members for url in member.client_urls}
-    endpoints = [url for url in config.endpoints if address(url) not in advertised]
-    names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
-    if not (endpoints or names) or session.recorded_id not in ("", current.cluster_id):
+    extra_endpoints = [url for url in config.endpoints if address(url) not in advertised]
+    extra_names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
+    if not extra_endpoints and not extra_names:
         return None
-    removed = _removed_at_once(session, members, current)
+    removed = _removed_by_force(session, members, current)
     if not removed and not _is_unrecorded_single(session.recorded, current):
         return None
-    endpoints = _without_member(session, endpoints, members)
-    if removed:
-        missing = [member.name for member in removed] if endpoints or names else []
-        arguments = (removed[0].name, "--peer-url", removed[0].peer_urls[0])
-    else:  # One stray entry is more likely an unused address than half of a cluster of two.
-        missing = next((listed for listed in (names, endpoints) if len(listed) > 1), [])
-        arguments = ("NAME", "--peer-url", "URL")
+
+    extra_endpoints = _leading_nowhere(session, extra_endpoints, members)
+    missing = _name_missing(removed, extra_names, extra_endpoints)
     if not missing:
         return None
-    kept = [url for url in config.endpoints if url not in endpoints] or [peer.endpoint for peer in members]
+    name, peer_url = (removed[0].name, removed[0].peer_urls[0]) if removed else ("NAME", "URL")
+    remedy = RecoverMember(name, peer_url).line
+    kept = [url for url in config.endpoints if url not in extra_endpoints] or [member.endpoint for member in members]
     facts = {"members": ", ".join(missing), "path": config.path, "endpoints": json.dumps(kept)}
-    remedy = command_line("balsadm", "recover", "member", *arguments)
     return Finding(id="members-missing", about=config.name, severity="error", remedy=remedy, facts=facts)
 
 
-def _removed_at_once(
+def _name_missing(removed: Sequence[KnownMember], extra_names: list[str], extra_endpoints: list[str]) -> list[str]:
+    """Name the missing members by the record, or else by the cluster file's surplus entries."""
+    if removed and (extra_names or extra_endpoints):
+        return [member.name for member in removed]
+    # A single surplus entry is more likely an unused address than half of a cluster of two.
+    if len(extra_names) > 1:
+        return extra_names
+    return extra_endpoints if len(extra_endpoints) > 1 else []
+
+
+def _removed_by_force(
     session: ClusterSession, members: Sequence[MemberStatus], current: Membership
 ) -> list[KnownMember]:
-    """The members that the last removal took out and that have not returned, unless it was deliberate."""
-    history = [record for record in session.recorded if record.cluster_id == current.cluster_id]
+    """List the members that the last removal took out and that have not returned, unless it was deliberate."""
+    removal = _last_removal(session.recorded, current)
+    if removal is None:
+        return []
+    before, after = removal
+    remaining_ids = _ids_of(before) & _ids_of(after)
+    if len(remaining_ids) != 1 or after.source.startswith(_REMOVING_COMMANDS):
+        return []
+    survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
+    if survivor is None or _is_known_to_run_since(session, survivor, before.at):
+        return []
+
+    current_urls = {url for member in current.members for url in member.peer_urls}
+    removed = []
+    for member in before.members:
+        has_returned = member.name in current.names or current_urls.intersection(member.peer_urls)
+        if member.peer_urls and not has_returned:
+            removed.append(member)
+    return removed
+
+
+def _last_removal(recorded: Sequence[Membership], current: Membership) -> tuple[Membership, Membership] | None:
+    """Return the member lists before and after the last change that has removed a member."""
+    history = [record for record in recorded if record.cluster_id == current.cluster_id]
     for after, before in pairwise([current, *reversed(history)]):
-        remaining = {member.id for member in before.members} & {member.id for member in after.members}
-        if len(remaining) == len(before.members):
-            continue
-        if len(remaining) != 1 or after.source.startswith(_REMOVING_COMMANDS):
-            return []
-        survivor = next((member for member in members if f"{member.member.ID:x}" in remaining), None)
-        if survivor is None or _runs_since(session, survivor, before.at):
-            return []
-        places = {url for member in current.members for url in member.peer_urls}
-        return [
-            member
-            for member in before.members
-            if member.name not in current.names and member.peer_urls and places.isdisjoint(member.peer_urls)
-        ]
-    return []
+        if _ids_of(before) - _ids_of(after):
+            return before, after
+    return None
 
 
-def _runs_since(session: ClusterSession, member: MemberStatus, time: str) -> bool:
-    """False if that is unknown."""
-    with suppress(OSError, HTTPException, ValueError):
+def _ids_of(membership: Membership) -> set[str]:
+    return {member.id for member in membership.members}
+
+
+def _is_known_to_run_since(session: ClusterSession, member: MemberStatus, time: str) -> bool:
+    """Whether the member's metrics show that it was started before this ISO time."""
+    try:
         metrics, _ = fetch_metrics(member.endpoint, page_tls(session.connection))
         started_at = metrics.value("process_start_time_seconds")
         return started_at is not None and started_at <= datetime.fromisoformat(time).timestamp()
-    return False
+    except (OSError, HTTPException, ValueError):
+        return False
 
 
 def _is_unrecorded_single(recorded: Sequence[Membership], current: Membership) -> bool:
     """Whether the cluster file was written by hand, and balsadm has never seen more than this one member."""
-    return all(
-        len(record.members) == 1 and record.cluster_id == current.cluster_id and not record.source.startswith("cluster")
-        for record in (*recorded, current)
-    )
+    for record in (*recorded, current):
+        if record.source.startswith("cluster"):  # `cluster add` or `cluster create` has written the file
+            return False
+        if len(record.members) != 1 or record.cluster_id != current.cluster_id:
+            return False
+    return True
 
 
-def _without_member(session: ClusterSession, endpoints: Sequence[str], members: Sequence[MemberStatus]) -> list[str]:
-    """The endpoints that lead to no member. A load balancer or a DNS name leads to one without being advertised."""
-    member_ids = {member.member.ID for member in members}
+def _leading_nowhere(session: ClusterSession, endpoints: Sequence[str], members: Sequence[MemberStatus]) -> list[str]:
+    """Select the endpoints at which no member responds. A load balancer leads to one without being advertised."""
+    selected = []
+    for url, report in session.call(ask_servers(session.client, endpoints)).items():
+        if not isinstance(report, ServerReport) or not _is_member(report, members):
+            selected.append(url)
+    return selected
 
-    async def member_id_at(client: Client) -> int:
-        await reach(client, session.timeout_s)
-        return (await client.cluster.members(linearizable=False, timeout=session.timeout_s)).header.member_id
 
-    async def stray(endpoint: str) -> str:
-        with suppress(RequestError):
-            if await call_endpoint(session.client, endpoint, member_id_at) in member_ids:
-                return ""
-        return endpoint
-
-    return list(filter(None, session.call(run_concurrently(session.client, map(stray, endpoints)))))
+def _is_member(report: ServerReport, members: Sequence[MemberStatus]) -> bool:
+    return any(identify(report.id, member.id) is Occupant.MEMBER for member in members)
