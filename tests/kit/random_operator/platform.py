@@ -60,7 +60,7 @@ class ThreadHosts:
             patch.object(machine, "TRANSPORTS", (transport, *machine.TRANSPORTS)),
             patch.object(detection, "SUPERVISORS", (supervisor, *detection.SUPERVISORS)),
             # All hosts share one network namespace, in which every address is local.
-            patch.object(ssh, "_is_here", self._is_here),
+            patch.object(ssh, "is_local_address", self._is_here),
         ):
             yield
 
