@@ -4,6 +4,9 @@ health.py        gathers the facts that the requested checks need, and runs the 
 checks/          pure functions from facts to findings, each with its remedy
 causes.py        groups findings by root cause
 gather.py        facts from the cluster: members, metrics, hashes, certificates
+backups.py       facts about the backup jobs and targets
+hosts.py         what would block a repair on the members' hosts
+sampling.py      a sample of the members' performance
 http_probes.py   metrics and certificates, read over HTTP and TLS
 machine.py       facts about this machine: its member's flags, crontabs, old data dirs
 """

@@ -41,8 +41,23 @@ _CLIENT_PORT: Final = ":2379"
 _PEER_PORT: Final = ":2380"
 
 
-def _is_off(member: MemberFacts) -> bool:
-    return member.health is Health.DOWN and member.host.access is HostAccess.UNREACHABLE
+def _certificate_places(facts: Facts) -> tuple[list[tuple[str, str]], list[tuple[str, str]]]:
+    """List the client URLs and the peer URLs at which to read certificates, each as (name, URL)."""
+    clients, peers = [], []
+    for member in facts.members:
+        is_off = member.health is Health.DOWN and member.host.access is HostAccess.UNREACHABLE
+        if is_off and not member.responds:  # it would only add a timeout
+            continue
+        clients += [(member.name, url) for url in member.client_urls]
+        peers += [(member.name, url) for url in member.peer_urls]
+    if not any(member.client_urls for member in facts.members):
+        clients = [(address(url), url) for url in facts.endpoints]
+    if not facts.members:
+        # The peer URLs are unknown: try the default peer port where the default client port is used.
+        for about, url in clients:
+            if url.endswith(_CLIENT_PORT):
+                peers.append((about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT))
+    return clients, peers
 
 
 @dataclass(slots=True)
@@ -54,6 +69,7 @@ class Gatherer:
     loop: SmallLoop
 
     def unread(self, source: str, about: str, reason: str, *, is_fault: bool = True) -> None:
+        """Record that a source could not be read."""
         unread = Unread(source=source, about=about, reason=reason, is_fault=is_fault)
         self.facts = replace(self.facts, unread=(*self.facts.unread, unread))
 
@@ -65,8 +81,10 @@ class Gatherer:
         if not has_users:
             try:
                 self.loop.run(self.client.kv.get(PROBE_KEY, serializable=True, timeout=REQUEST_S))
-            except RequestError as error:
-                has_users = "user name is empty" in error.text
+            except (UserEmptyError, PermissionDeniedError):
+                has_users = True
+            except RequestError:
+                return  # it stays unknown, and the members' findings say why
         self.facts = replace(self.facts, has_users=has_users)
 
     def hashes(self, *, if_large: str = "") -> None:
@@ -104,17 +122,19 @@ class Gatherer:
         for name, failure in self.facts.unknown_hashes.items():
             self.unread("hashes", name, failure.reason)
 
-    # ---- pages, certificates, backups
+    # ---- metrics, certificates, backups
 
     def metrics(self, connection: Connection, texts: Texts, *, uses_ssh: bool) -> None:
         """Read each member's metrics and clock."""
         from balsad.balsadm.doctor import http_probes
 
-        read, tls = {}, page_tls(connection)
-        for member, result in http_probes.map_concurrently(
-            self.facts.responding,
-            lambda member: http_probes.read_metrics(member, connection, tls, texts, uses_ssh=uses_ssh),
-        ):
+        tls = page_tls(connection)
+
+        def read_metrics(member: MemberFacts) -> MemberFacts:
+            return http_probes.read_metrics(member, connection, tls, texts, uses_ssh=uses_ssh)
+
+        read = {}
+        for member, result in http_probes.map_concurrently(self.facts.responding, read_metrics):
             if isinstance(result, str):
                 self.unread("metrics", member.name, result)
             else:
@@ -133,7 +153,8 @@ class Gatherer:
 
         def with_error(member: MemberFacts) -> MemberFacts:
             own = [errors.get(url) or "" for url in member.peer_urls]
-            return replace(member, peer_error=own[0]) if own and all(own) else member
+            have_all_failed = bool(own) and all(own)
+            return replace(member, peer_error=own[0]) if have_all_failed else member
 
         self.facts = replace(self.facts, members=tuple(map(with_error, self.facts.members)))
 
@@ -144,31 +165,20 @@ class Gatherer:
         """
         from balsad.balsadm.doctor import http_probes
 
-        # A host that ssh could not reach would only add its timeout.
-        members = [member for member in self.facts.members if member.responds or not _is_off(member)]
-        clients = [(member.name, url) for member in members for url in member.client_urls]
-        peers = [(member.name, url) for member in members for url in member.peer_urls]
-        if not any(member.client_urls for member in self.facts.members):
-            clients = [(address(url), url) for url in self.facts.endpoints]
-        if not self.facts.members:
-            # The peer URLs are unknown: try the default peer port where the default client port is used.
-            usual = [(about, url) for about, url in clients if url.endswith(_CLIENT_PORT)]
-            peers = [(about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT) for about, url in usual]
-        silent = {member.name for member in members if not member.responds}
+        clients, peers = _certificate_places(self.facts)
+        silent = {member.name for member in self.facts.members if not member.responds}
+        results = http_probes.presented_certificates(clients, tls)
+        results += http_probes.map_concurrently(files, http_probes.stored_certificate)
         certificates, unread = [], {}
-        for about, result in [
-            *http_probes.presented_certificates(clients, tls),
-            *http_probes.map_concurrently(files, http_probes.stored_certificate),
-        ]:
+        for about, result in results:
             if isinstance(result, CertificateFacts):
                 certificates.append(replace(result, about=routes.file_name(result.about)))
-            elif about not in silent:
+            elif about not in silent:  # such a member has a finding of its own
                 unread[routes.file_name(about)] = result
         for about, result in http_probes.presented_certificates(peers, tls):
             if isinstance(result, CertificateFacts):
-                certificates.append(
-                    replace(result, is_for_host=True, is_peer=True)
-                )  # peers check names by their own rules
+                # Peers check names by their own rules.
+                certificates.append(replace(result, is_for_host=True, is_peer=True))
                 unread.pop(about, None)
         for about, reason in unread.items():
             self.unread("certificates", about, reason)
@@ -191,6 +201,7 @@ class Gatherer:
         self.facts = replace(self.facts, ca_file=ca_file, has_expired_ca=is_expired)
 
     def backups(self, listed: Sequence[Backup], target: str) -> None:
+        """Add the backups that were listed in a target."""
         backups = [
             BackupFacts(
                 taken=backup.manifest.taken.timestamp(),

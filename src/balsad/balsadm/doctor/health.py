@@ -9,12 +9,11 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
-from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.doctor.backups import gather_backups
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
@@ -32,7 +31,7 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.gather import Gatherer
 from balsad.balsadm.survey.api_facts import initial_facts as initial_facts
-from balsad.balsadm.survey.cluster_survey import Depth, has_backups, take_survey
+from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.cluster_survey import Sources as Sources
 from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
 from balsad.balsadm.survey.member_search.silent_cluster import recorded_members as recorded_members
@@ -41,8 +40,6 @@ from balsad.balsadm.survey.readings.host import DataState
 from balsad.client.client import Client
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.settings import BackupSettings
-    from balsad.balsadm.backup.timelines.health import BackupHealth
     from balsad.balsadm.cluster.cluster_client import ClusterClient
     from balsad.balsadm.survey.host_visits.examiner import Visit
 
@@ -107,7 +104,7 @@ def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
     elif survey.failure is not None or not all(member.is_healthy for member in survey.members):
         wanted.add(CERTIFICATES)  # an expired one may be the cause
     if any(not member.quota for member in survey.facts.responding):
-        wanted.add(METRICS)
+        wanted.add(METRICS)  # before 3.6, only they have the quota
     facts = gather(sources, survey.facts, frozenset(wanted))
     return Report(facts, survey.members, diagnose(facts, () if is_thorough else STATUS_CHECKS), survey.failure)
 
@@ -144,7 +141,7 @@ def gather(
             gatherer.hashes(if_large="" if is_wanted else sources.output.text("doctor.too-large"))
     if BACKUPS in wanted and not awaits_replacement and (facts.members or connection.cluster is not None):
         try:
-            _gather_backups(sources, gatherer)
+            gather_backups(sources, gatherer)
         except Problem as problem:  # an invalid target must not hide the state of the members
             gatherer.unread("backups", connection.title, sources.output.text(f"problem.{problem.id}", **problem.facts))
     if MACHINE in wanted:
@@ -175,6 +172,7 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
 
 
 def _gather_certificates(sources: Sources, gatherer: Gatherer, files: Sequence[str] = ()) -> None:
+    """Add the certificates without verifying them, so that invalid ones can be read too."""
     tls = page_tls(replace(sources.session.connection, insecure_skip_tls_verify=True))
     if tls is not None:
         gatherer.certificates(tls, files)
@@ -193,91 +191,8 @@ def report_removed_pods(sources: Sources) -> None:
             sources.output.report(replace(finding, severity="warning"))
 
 
-def _gather_backups(sources: Sources, gatherer: Gatherer) -> None:
-    from balsad.balsadm.backup.schedule.installed import job_findings
-    from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision
-    from balsad.balsadm.doctor.gather import BACKUPS_READ
-
-    connection = sources.session.connection
-    if not has_backups(sources):
-        gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
-        return
-    revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
-    if gatherer.facts.sample is not None and gatherer.facts.has_quorum:
-        # A backup that was taken during the sample would seem to be ahead of the cluster.
-        revision = max(revision, cluster_revision(sources.session))
-    if connection.cluster is not None:
-        gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
-    if (second := sources.backups.for_copy()) is not None:
-        gatherer.facts = _with_copy(sources, gatherer.facts, second, revision)
-    archive = sources.backups.recent_archive(patient=False)
-    try:
-        health = backup_health(sources.backups, revision, archive)
-    except Problem as problem:
-        url, reason = archive.target.url, sources.output.text.reason(problem.id, problem.facts)
-        gatherer.unread("backups", url, reason)
-        if problem.id == "target-empty":
-            remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
-            gone = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
-            gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, gone))
-        return
-    gatherer.backups(health.backups[:BACKUPS_READ], health.target)
-    # An outdated policy is the same problem in both targets.
-    outdated = {finding.id for finding in health.findings} & {"policy-outdated"}
-    of_copy = (finding for finding in gatherer.facts.backup_findings if finding.facts.get("cause") not in outdated)
-    findings = (*(item for item in health.findings if not _is_settled(item, health, gatherer.facts)), *of_copy)
-    gatherer.facts = replace(gatherer.facts, backup_findings=findings, backup_health=health)
-
-
-def _after_mounting(url: str) -> str:
-    """Unlike `backup check`, this command does not accept a bare mount point as a new target."""
-    return command_line("balsadm", "backup", "run", "--target", redact(url))
-
-
-def _is_settled(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
-    """Whether it is about a loss that the survey has examined itself, or that the operator has accepted."""
-    if finding.id != "data-lost":
-        return False
-    from balsad.balsadm.backup.timelines.health import OVERTAKEN
-    from balsad.balsadm.survey.copies.choices import read_choice
-
-    if facts.are_copies_read:
-        return finding.facts.get("state") == OVERTAKEN
-    cluster_id = next((member.cluster_id for member in facts.members if member.is_alive), "")
-    choice = read_choice(cluster_id, health.revision)
-    return choice is not None and choice.until is not None and 0 < health.lost_ms / 1000 <= choice.until
-
-
-def _with_copy(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:
-    """Whatever is wrong with the second target is one finding, so that it is never mistaken for the first."""
-    from balsad.balsadm.backup.timelines.health import backup_health, copy_failure
-
-    text, url = sources.output.text, redact(settings.text("target"))
-    try:
-        health = backup_health(settings, revision)
-    except Problem as problem:
-        cause, reason, command = problem.id, text(f"problem.{problem.id}", **problem.facts), "check"
-    else:
-        facts = replace(facts, copy_health=health)
-        if (failure := copy_failure(health, facts.now)) is None:
-            return facts
-        cause, reason, command = (
-            failure.id,
-            without_advice(text.finding(failure.id, failure.about, failure.facts)),
-            "run",
-        )
-    remedy = command_line("balsadm", "backup", command, "--target", url)
-    if cause in ("policy-outdated", "guard-keys-differ", "backups-of-other-cluster"):
-        remedy = "balsadm protect"
-    elif cause == "target-empty":
-        remedy = _after_mounting(url)
-    fields = {"url": url, "cause": cause, "reason": reason}
-    finding = Finding(id="backup-copy-failing", remedy=remedy, facts=fields)
-    return replace(facts, backup_findings=(*facts.backup_findings, finding))
-
-
 def _gather_machine(gatherer: Gatherer, root: str) -> None:
-    """This machine, and the member of the cluster that runs on it, if one does."""
+    """Add the facts about this machine, and about the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
     from balsad.balsadm.hosts.local_clusters import find_installed, port_conflicts
 
@@ -288,9 +203,11 @@ def _gather_machine(gatherer: Gatherer, root: str) -> None:
         installed = find_installed(proc=os.path.join(root, "proc"), with_containers=False)
     servers = (member.server for member in installed if member.is_running or member.server.manifest)
     own = next((server for server in servers if ours & {address(url) for url in server.endpoints}), None)
-    # A member of this cluster has a finding of its own.
+
+    # Only another cluster's server counts as a conflict. A member of this one has a finding of its own.
     listed = {url for member in facts.members for url in member.peer_urls}
     conflicts = [item for item in port_conflicts(installed) if listed.isdisjoint(item.member.server.peer_urls)]
+
     flags, data_dir = ({}, "") if own is None else (own.flags, own.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))

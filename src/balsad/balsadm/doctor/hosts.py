@@ -24,55 +24,66 @@ from balsad.balsadm.survey.readings.host import HostAccess
 
 
 def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output, *, is_requested: bool) -> Facts:
-    """`is_requested`: whether the check was named, so that the operator expects repairs to work from this machine."""
+    """Add what would block a repair on each host. `is_requested` says that the operator has named this check."""
 
     def check(member: MemberFacts) -> Finding | Unread | None:
-        installation = visits[member.name].installation
         is_expected = is_requested or member.name in facts.host_names
-        if installation.installer.owns_files or (not is_expected and _is_experiment(installation)):
-            return None
-        if installation.host.ssh and not installation.host.pod and member.host.access is not HostAccess.EXAMINED:
-            if member.responds and not is_expected and not facts.recorded_id:
-                # Nothing says that this machine is meant to repair the cluster.
-                reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
-                return Unread(source="hosts", about=member.name, reason=reason)
-        if member.host.obstacle is not None or (member.host.access is not HostAccess.EXAMINED and not member.responds):
-            return None  # the member's own finding says it
-        try:
-            _check_repairable(installation, member, facts.members, facts.endpoints, output)
-        except Problem as problem:
-            # Monitoring often runs without ssh access.
-            if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
-                return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]).rstrip("."))
-            return _finding(member.name, problem, output)
+        return _check_host(facts, member, visits[member.name].installation, output, is_expected=is_expected)
+
+    visited = [member for member in facts.members if member.client_urls and member.name in visits]
+    with without_prompts(), output.muted():
+        results = on_all(visited, check)
+    findings = [result for result in results if isinstance(result, Finding)]
+    unread = [*facts.unread, *(result for result in results if isinstance(result, Unread))]
+
+    # A host with a finding is not also listed as unread.
+    blocked = {("hosts", finding.about) for finding in findings}
+    unread = [item for item in dict.fromkeys(unread) if (item.source, item.about) not in blocked]
+    return replace(facts, host_findings=(*findings, *ignored_flags(visits)), unread=tuple(unread))
+
+
+def _check_host(
+    facts: Facts, member: MemberFacts, installation: Installation, output: Output, *, is_expected: bool
+) -> Finding | Unread | None:
+    """Check one member's host. `is_expected` says that the operator expects repairs to work from this machine."""
+    if installation.installer.owns_files:  # its distribution repairs it
+        return None
+    if not is_expected and _is_experiment(installation):
         return None
 
-    with without_prompts(), output.muted():
-        results = on_all([member for member in facts.members if member.client_urls and member.name in visits], check)
-    findings = tuple(result for result in results if isinstance(result, Finding))
-    blocked = {("hosts", finding.about) for finding in findings}
-    unread = dict.fromkeys([*facts.unread, *(result for result in results if isinstance(result, Unread))])
-    return replace(
-        facts,
-        host_findings=(*findings, *ignored_flags(visits)),
-        unread=tuple(item for item in unread if (item.source, item.about) not in blocked),
-    )
+    is_examined = member.host.access is HostAccess.EXAMINED
+    needs_ssh = bool(installation.host.ssh) and not installation.host.pod
+    is_managed_from_here = is_expected or bool(facts.recorded_id)
+    if needs_ssh and not is_examined and member.responds and not is_managed_from_here:
+        reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
+        return Unread(source="hosts", about=member.name, reason=reason)
+    if member.host.obstacle is not None or not (is_examined or member.responds):
+        return None  # the member's own finding says it
+
+    try:
+        _check_repairable(installation, member, facts.members, facts.endpoints, output)
+    except Problem as problem:
+        # Monitoring often runs without ssh access.
+        if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
+            return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]).rstrip("."))
+        return _finding(member.name, problem, output)
+    return None
 
 
 def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    """A member that does not run presents no certificate, so its files are read."""
+    """Add the expired certificates of stopped members. These present none, so their files are read."""
     stopped = [item for item in facts.members if item.host.access is HostAccess.EXAMINED and not item.host.is_running]
     with without_prompts():
         times = on_all(stopped, lambda member: expired_at(visits[member.name].installation))
-    expired = (
-        CertificateFacts(about=member.name, expires_at=time)
-        for member, time in zip(stopped, times, strict=True)
-        if time is not None
-    )
+    expired = []
+    for member, time in zip(stopped, times, strict=True):
+        if time is not None:
+            expired.append(CertificateFacts(about=member.name, expires_at=time))
     return replace(facts, certificates=(*facts.certificates, *expired))
 
 
 def ignored_flags(visits: Mapping[str, Visit]) -> Iterator[Finding]:
+    """Report the flags that etcd ignores because it has a configuration file."""
     for name, visit in visits.items():
         server = visit.installation.server
         if server is not None and server.settings is not None and (flags := server.settings.ignored):
@@ -92,6 +103,7 @@ def _check_repairable(
     endpoints: Sequence[str],
     output: Output,
 ) -> None:
+    """Run the checks that replacing this member would run. Raises Problem."""
     host = installation.require_control(Task.REPLACE_MEMBER)
     is_reachable = supervisor_of(host).is_data_reachable_while_running
     if is_reachable and member.responds:
@@ -107,6 +119,7 @@ def _check_repairable(
 
 
 def _finding(name: str, problem: Problem, output: Output) -> Finding:
+    """Convert a repair's refusal to a finding, with the refusal's command as the remedy."""
     reason = output.text(f"problem.{problem.id}", **problem.facts)
     remedy = str(problem.facts.get("command", ""))
     facts = {"problem": problem.id, "reason": reason.removesuffix(remedy).rstrip()}

@@ -233,17 +233,18 @@ def with_alerting(alerting: Alerting) -> frozenset[str]:
 
 def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
     """The root causes that these checks (by default all) find, each with its symptoms; errors first."""
-    findings = [
-        _declared(finding, check, facts)
-        for id, check in CHECKS.items()
-        if not ids or id in ids
-        for finding in check.run(facts)
-    ]
-    findings = [recovery.beside_repair(facts, finding) for finding in findings]
+    findings = []
+    for id, check in CHECKS.items():
+        if ids and id not in ids:
+            continue
+        for finding in check.run(facts):
+            declared = _declared(finding, check, facts)
+            findings.append(recovery.beside_repair(facts, declared))
     return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)
 
 
 def _declared(finding: Finding, check: Check, facts: Facts) -> Finding:
+    """Give a finding the severity and the advice that its check declares."""
     finding = replace(finding, severity=check.severity or finding.severity)
     if check.is_advised and not finding.remedy:
         return _with_advice(finding, situation_of(facts, finding.about))

@@ -1,4 +1,7 @@
-"""Findings for the verdicts of the health model. They describe; their remedies come from `situations.py`."""
+"""Checks of whether the cluster and each member serve. An empty remedy is filled in from the table of situations.
+
+The fields `state` and `variant` of a finding select its text.
+"""
 
 from __future__ import annotations
 
@@ -28,6 +31,7 @@ _DATA_TEXTS: Final = {
 
 
 def no_leader(facts: Facts) -> Iterator[Finding]:
+    """Report a cluster without a quorum, and whether enough voters run or could be started."""
     if facts.state not in (ClusterState.NO_QUORUM, ClusterState.UNKNOWN):
         return
     voters = facts.voters
@@ -46,7 +50,10 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
 
 
 def member_down(facts: Facts) -> Iterator[Finding]:
-    """One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert."""
+    """Report each member that does not serve.
+
+    One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert.
+    """
     for member in facts.members:
         if member.host.skips_entries:
             yield Finding(id="member-down", about=member.name, remedy="", facts={"state": "skipping", "reason": ""})
@@ -100,14 +107,14 @@ def host_fields(member: MemberFacts) -> dict[str, object]:
 
 
 def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
-    """A member that serves from the empty mount point. For any other, this is the evidence of its own finding."""
+    """Report a member that serves from an empty mount point. For a failed member, `member_down` says that."""
     for member in facts.members:
         if member.health in (Health.HEALTHY, Health.UNREACHABLE) and member.host.obstacle is not None:
             yield Finding(id="disk-not-mounted", about=member.name, remedy="", facts=host_fields(member))
 
 
 def data_elsewhere(facts: Facts) -> Iterator[Finding]:
-    """Members and rivals have findings of their own."""
+    """Report the best copy with writes that the serving cluster lacks. Members and rivals have their own findings."""
     current = next((copy for copy in facts.copies if copy.relation is Relation.CURRENT), None)
     missed = ranked(copy for copy in facts.copies if copy.is_missed and copy.kind is not CopyKind.MEMBER)
     if current is not None and missed and facts.has_quorum and not facts.rivals:
@@ -120,18 +127,20 @@ def data_elsewhere(facts: Facts) -> Iterator[Finding]:
 
 
 def _missed_keys(copy: DataCopy) -> dict[str, object]:
+    """Return the fields that describe the keys which only this copy has."""
     from balsad.balsadm.history.key_groups import describe_keys
 
     if copy.unknown is not None:
         return {"state": "unknown"}
-    if copy.comparison is None or not copy.comparison.theirs.own:
+    if copy.comparison is None or not copy.comparison.theirs.own_count:
         return {}
     theirs = copy.comparison.theirs
     state = "absent" if theirs.is_continued else "keys"
-    return {"state": state, "count": len(theirs.own), "prefixes": describe_keys(theirs.own)}
+    return {"state": state, "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:
+    """Report servers that are set up for the cluster but not listed, unless their data needs a choice first."""
     if facts.missing_members is not None and not facts.rivals and not facts.has_missed_copies:
         yield _with_rejoin_command(facts, facts.missing_members)
     if facts.removed_here is not None:
@@ -147,10 +156,11 @@ def _with_rejoin_command(facts: Facts, finding: Finding) -> Finding:
 
 
 def member_hidden(facts: Facts) -> Iterator[Finding]:
-    """Not reported behind a load balancer or a forwarded port, where most members are unreachable by design."""
+    """Report members that their peers can reach, and this machine cannot."""
     unreachable = [member for member in facts.members if member.health is Health.UNREACHABLE]
-    if sum(not member.is_learner for member in unreachable) >= quorum_of(len(facts.voters)):
-        return
+    unreachable_voters = [member for member in unreachable if not member.is_learner]
+    if len(unreachable_voters) >= quorum_of(len(facts.voters)):
+        return  # that is normal behind a load balancer or a forwarded port
     witness = facts.leader.name if facts.leader else next((member.name for member in facts.responding), "")
     for member in unreachable:
         url = (member.client_urls or member.peer_urls)[0]
@@ -173,7 +183,7 @@ def _may_be_misadvertised(member: MemberFacts, reachable: Sequence[MemberFacts])
 
 
 def member_zombie(facts: Facts) -> Iterator[Finding]:
-    """A removed member that is listed again. Recovering it would overwrite the member that took its place."""
+    """Report a removed member that is listed again. Recovering it would overwrite the member that took its place."""
     for member in facts.members:
         if member.is_zombie:
             yield Finding(id="member-zombie", about=member.id, remedy="", facts={"name": member.name})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
@@ -18,28 +18,33 @@ from balsad.balsadm.survey.table.situation import RECOVER
 
 T = TypeVar("T")
 _DEFAULT_PEER_PORT: Final = "2380"
-_IN_SYNC: Final = 1000
+_IN_SYNC_ENTRIES: Final = 1000
 _REFUSED: Final = "connection refused"
 _CLOCK_SKEW_S_MAX: Final = 1.0
 """The difference at which etcd warns, too."""
 
 
 def learner_stuck(facts: Facts) -> Iterator[Finding]:
-    """A learner that is still catching up is not reported."""
+    """Report a learner that has caught up, and was not promoted."""
     newest = max((member.applied for member in facts.members), default=0)
     for member in facts.responding:
-        if member.is_learner and member.health is Health.HEALTHY and newest - member.applied <= _IN_SYNC:
+        if member.is_learner and member.health is Health.HEALTHY and newest - member.applied <= _IN_SYNC_ENTRIES:
             yield Finding(id="learner-stuck", about=member.name, remedy=facts.etcdctl("member", "promote", member.id))
 
 
 def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
-    """The recorded cluster ID is the expected one as long as any member still reports it."""
-    ids = [*(member.cluster_id for member in facts.responding), *facts.foreign_endpoints.values()]
-    common = (
-        facts.recorded_id
-        if facts.recorded_id in ids
-        else _most_common(member.cluster_id for member in facts.responding)
-    )
+    """Report each server, endpoint or record that belongs to another cluster."""
+    member_ids = [member.cluster_id for member in facts.responding]
+    # The recorded ID is the expected one as long as any server still reports it.
+    is_recorded_id_in_use = facts.recorded_id in (*member_ids, *facts.foreign_endpoints.values())
+    common = facts.recorded_id if is_recorded_id_in_use else _most_common(member_ids)
+    yield from _servers_of_other_clusters(facts, common)
+    yield from _endpoints_of_other_clusters(facts, common)
+    yield from _outdated_record(facts, common)
+
+
+def _servers_of_other_clusters(facts: Facts, common: str | None) -> Iterator[Finding]:
+    """Report servers at members' addresses that have another cluster ID or history. One rival stands for all."""
     rivals = {rival.name for rival in facts.rivals}
     for member in facts.responding:
         if member.cluster_id != common and member.name not in rivals:
@@ -54,15 +59,26 @@ def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
         state = "ahead" if rival.is_member else "rival"
         fields = {"state": state, "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
         yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
-    # No member has these addresses: the list of endpoints is wrong, not the cluster.
-    endpoints = f"endpoints = {json.dumps([url for member in facts.members for url in member.client_urls])}"
+
+
+def _endpoints_of_other_clusters(facts: Facts, common: str | None) -> Iterator[Finding]:
+    """Report endpoints that belong to no member. The list of endpoints is then wrong, not the cluster."""
+    reported_ids = {member.stranger.cluster_id for member in facts.members if member.stranger is not None}
+    client_urls = [url for member in facts.members for url in member.client_urls]
     for endpoint, id in facts.foreign_endpoints.items():
-        if id != common and all(id != stranger.cluster_id for stranger in strangers.values()):
-            remedy, fields = endpoints if facts.has_quorum else "", {"found": id, "wanted": common}
-            if remedy:
-                fields["state"] = "endpoint"
-            yield Finding(id="cluster-mismatch", about=endpoint, severity="error", remedy=remedy, facts=fields)
-    if facts.recorded_id and common and facts.recorded_id != common and not rivals:
+        if id == common or id in reported_ids:
+            continue
+        remedy = ""
+        fields = {"found": id, "wanted": common}
+        if facts.has_quorum:
+            remedy = f"endpoints = {json.dumps(client_urls)}"
+            fields["state"] = "endpoint"
+        yield Finding(id="cluster-mismatch", about=endpoint, severity="error", remedy=remedy, facts=fields)
+
+
+def _outdated_record(facts: Facts, common: str | None) -> Iterator[Finding]:
+    """Report that the members agree on another cluster ID than the one in the cluster file."""
+    if facts.recorded_id and common and facts.recorded_id != common and not facts.rivals:
         fields = {"found": common, "wanted": facts.recorded_id, "state": "recorded"}
         remedy, otherwise = f'id = "{common}"', ""
         if _is_behind_backups(facts):
@@ -91,17 +107,16 @@ def hash_differs(facts: Facts) -> Iterator[Finding]:
 
 
 def clock_differs(facts: Facts) -> Iterator[Finding]:
-    """The reference is the member that agrees with most others; in a tie, the leader.
-
-    A `Date` header has whole seconds. A difference counts as the least that it can be, so up to two seconds are lost.
-    """
+    """Report the clocks that differ from the one which agrees with most others."""
     timed = [member for member in facts.responding if member.clock is not None]
-    timed.sort(key=lambda member: member is not facts.leader)
+    timed.sort(key=lambda member: member is not facts.leader)  # so the leader wins a tie
     if not timed:
         return
-    reference = min(
-        timed, key=lambda candidate: sum(_skew_s(candidate, member) >= _CLOCK_SKEW_S_MAX for member in timed)
-    )
+
+    def disagreeing_count(candidate: MemberFacts) -> int:
+        return sum(_skew_s(candidate, member) >= _CLOCK_SKEW_S_MAX for member in timed)
+
+    reference = min(timed, key=disagreeing_count)
     for member in timed:
         seconds = _skew_s(member, reference)
         if seconds >= _CLOCK_SKEW_S_MAX:
@@ -110,14 +125,18 @@ def clock_differs(facts: Facts) -> Iterator[Finding]:
 
 
 def _skew_s(member: MemberFacts, other: MemberFacts) -> float:
-    if member.clock is None or other.clock is None:
-        return 0.0
-    return max(member.clock[0] - other.clock[1], other.clock[0] - member.clock[1])
+    """Return the least possible difference of two clocks. Each is a range, because `Date` has whole seconds."""
+    assert member.clock is not None and other.clock is not None
+    earliest, latest = member.clock
+    other_earliest, other_latest = other.clock
+    return max(earliest - other_latest, other_earliest - latest)
 
 
 def version_mixed(facts: Facts) -> Iterator[Finding]:
+    """Report the members that run an older release series than another."""
     newest = max((member.minor_version for member in facts.responding), default=())
     oldest = min((member.minor_version for member in facts.responding if len(member.minor_version) > 1), default=())
+    # An upgrade cannot skip a series, so the oldest member may need another one first.
     following = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
     for member in facts.responding:
         if member.minor_version != newest:
@@ -132,45 +151,60 @@ def version_mixed(facts: Facts) -> Iterator[Finding]:
 
 
 def url_scheme(facts: Facts) -> Iterator[Finding]:
-    """A mix of http and https, for one address or among members."""
-    for kind, urls in (
-        ("peer", {member.id: member.peer_urls for member in facts.members}),
-        ("client", {member.id: member.client_urls for member in facts.members}),
-    ):
-        # A tie goes to the first scheme, which must not be that of a member that does not work.
-        by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
-        common = _most_common(url.partition(":")[0] for member in by_health for url in urls[member.id])
-        for id, listed in urls.items():
-            if listed and all(url.partition(":")[0] != common for url in listed):
-                correct = f"{common}://{address(listed[0])}"
-                remedy = facts.etcdctl("member", "update", id, f"--peer-urls={correct}")
-                if kind == "client":
-                    remedy = f"--advertise-client-urls={quote(correct)}"
-                yield _scheme(listed[0], correct, remedy)
-    known = {address(url): url for member in facts.members for url in member.client_urls}
-    wrong = {url: known[address(url)] for url in facts.endpoints if _differs(url, known)}
-    for url, correct in wrong.items():
-        corrected = ", ".join(f'"{wrong.get(endpoint, endpoint)}"' for endpoint in facts.endpoints)
-        yield _scheme(url, correct, f"endpoints = [{corrected}]")
-    flags = facts.flags
-    peers = {address(url): url for member in facts.members for url in member.peer_urls}
-    for url in [*urls_of(flags, "initial-advertise-peer-urls"), *(url for _, url in _initial(flags))]:
-        if _differs(url, peers):
-            yield _scheme(url, peers[address(url)], _initial_cluster(facts))
-            break
+    """Report a mix of http and https: among the members, or between them and the endpoints or local flags."""
+    for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
+        yield _scheme_finding(url, correct, facts.etcdctl("member", "update", member.id, f"--peer-urls={correct}"))
+    for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
+        yield _scheme_finding(url, correct, f"--advertise-client-urls={quote(correct)}")
+
+    client_urls = [url for member in facts.members for url in member.client_urls]
+    corrections = _scheme_corrections(facts.endpoints, client_urls)
+    endpoints = ", ".join(f'"{corrections.get(endpoint, endpoint)}"' for endpoint in facts.endpoints)
+    for url, correct in corrections.items():
+        yield _scheme_finding(url, correct, f"endpoints = [{endpoints}]")
+
+    peer_urls = [url for member in facts.members for url in member.peer_urls]
+    configured = list(urls_of(facts.flags, "initial-advertise-peer-urls"))
+    configured += [url for _, url in _initial_peers(facts.flags)]
+    for url, correct in _scheme_corrections(configured, peer_urls).items():
+        yield _scheme_finding(url, correct, _initial_cluster(facts))
+        break  # one remedy corrects them all
 
 
-def _differs(url: str, known: dict[str, str]) -> bool:
-    correct = known.get(address(url), "")
-    return "://" in url and "://" in correct and url.partition(":")[0] != correct.partition(":")[0]
+def _minority_schemes(
+    facts: Facts, select_urls: Callable[[MemberFacts], Sequence[str]]
+) -> Iterator[tuple[MemberFacts, str, str]]:
+    """Yield each member that lacks the most common scheme, with its first URL and the corrected one."""
+    # A tie goes to the first scheme, which must not be that of a member that does not work.
+    by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
+    common = _most_common(_scheme_of(url) for member in by_health for url in select_urls(member))
+    for member in facts.members:
+        urls = select_urls(member)
+        if urls and all(_scheme_of(url) != common for url in urls):
+            yield member, urls[0], f"{common}://{address(urls[0])}"
 
 
-def _scheme(url: str, correct: str, remedy: str) -> Finding:
+def _scheme_corrections(urls: Iterable[str], listed: Iterable[str]) -> dict[str, str]:
+    """Map each URL whose address is listed with another scheme to the listed URL."""
+    by_address = {address(url): url for url in listed if "://" in url}
+    corrections = {}
+    for url in urls:
+        correct = by_address.get(address(url))
+        if "://" in url and correct is not None and _scheme_of(url) != _scheme_of(correct):
+            corrections[url] = correct
+    return corrections
+
+
+def _scheme_of(url: str) -> str:
+    return url.partition(":")[0]
+
+
+def _scheme_finding(url: str, correct: str, remedy: str) -> Finding:
     return Finding(id="url-scheme", about=url, remedy=remedy, facts={"wanted": correct})
 
 
 def peer_url(facts: Facts) -> Iterator[Finding]:
-    """A member that runs but does not listen at its peer URL. Its open connections hide this until it needs a snapshot.
+    """Report a member that does not listen at its peer URL. Its open connections hide this until it needs a snapshot.
 
     A firewall may keep this machine from the peer ports. So a failed connection counts only if another member's
     succeeds, and only if it is refused or is to a host other than the one at which the member responds.
@@ -232,18 +266,19 @@ def client_url_shared(facts: Facts) -> Iterator[Finding]:
         # Members on different hosts that advertise etcd's default, localhost, are misconfigured.
         is_wrong_host = is_loopback(url, or_unspecified=True) and not all(map(is_loopback, members[0].peer_urls))
         is_load_balancer = len(members) == len(started) and not is_wrong_host
-        if not is_load_balancer and any(set(member.client_urls) <= set(shared) for member in members):
+        lacks_own_url = any(set(member.client_urls) <= set(shared) for member in members)
+        if lacks_own_url and not is_load_balancer:
             remedy = _advertise_flag(url)
             fields = {"members": ", ".join(member.name for member in members)}
             yield Finding(id="client-url-shared", about=url, remedy=remedy, facts=fields)
 
 
 def name_mismatch(facts: Facts) -> Iterator[Finding]:
-    """The member list is authoritative: it has the names that the members were started with."""
+    """Report names in --initial-cluster or the cluster file that differ from those in the member list."""
     named = [member for member in facts.members if member.name != member.id]  # an unstarted member has only an ID
     names = {address(url): member.name for member in named for url in member.peer_urls}
     flags = facts.flags
-    for name, url in _initial(flags):
+    for name, url in _initial_peers(flags):
         correct = names.get(address(url), name)
         if name != correct:
             fields = {"wanted": correct, "place": "--initial-cluster"}
@@ -256,9 +291,14 @@ def name_mismatch(facts: Facts) -> Iterator[Finding]:
             yield Finding(id="name-mismatch", about=name, remedy=f"[{hosts}.{missing[0]}]", facts=fields)
 
 
-def _initial(flags: Mapping[str, str]) -> list[tuple[str, str]]:
-    pairs = urls_of(flags, "initial-cluster")
-    return [(name, url) for name, equals, url in (pair.partition("=") for pair in pairs) if equals]
+def _initial_peers(flags: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Parse --initial-cluster into pairs of a name and a URL."""
+    peers = []
+    for pair in urls_of(flags, "initial-cluster"):
+        name, equals, url = pair.partition("=")
+        if equals:
+            peers.append((name, url))
+    return peers
 
 
 def _initial_cluster(facts: Facts) -> str:
