@@ -15,7 +15,8 @@ from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_tree import replay_tree
-from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Node, Store, recover, save
+from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store, recover, save
+from balsad.server.v2store.node import Node
 
 
 @dataclass(frozen=True, slots=True)

@@ -76,10 +76,13 @@ def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
         raise Problem("no-answer", endpoints=", ".join(search.facts.endpoints))
     choices, revision, output = current.data.choices, current.data.position.db_revision, search.sources.output
     marks = tuple(sorted(choices.marks.union(copy.mark for copy in copies if copy.mark)))
-    times = [copy.written_at for copy in copies]
+    times = [copy.written_at for copy in copies if copy.written_at is not None]
     if (earlier := read_choice(current.copy.cluster_id, revision)) is not None and earlier.until is not None:
         times.append(earlier.until)
-    write_choice(current.copy.cluster_id, LocalChoice(at=time.time(), revision=revision, until=max(times), marks=marks))
+    write_choice(
+        current.copy.cluster_id,
+        LocalChoice(at=time.time(), revision=revision, until=max(times, default=None), marks=marks),
+    )
     for host in current.hosts:
         try:
             write_record(host, SettledRecord(revision=revision, rebuilt_at=choices.rebuilt_at, marks=marks))

@@ -4,7 +4,6 @@ from balsad.base.go.timestamps import format_ns
 from balsad.server.v2store import errors
 from balsad.server.v2store.errors import V2Error
 from balsad.server.v2store.events import Event, NodeView, encode_event
-from balsad.server.v2store.node import Node
 from balsad.server.v2store.recovery import OldTree, RecoveryJob, SavedStoreError, recover
 from balsad.server.v2store.requests import (
     ClusterVersionPut,
@@ -30,7 +29,6 @@ __all__ = [
     "Counters",
     "Event",
     "MemberAttributesPut",
-    "Node",
     "NodeView",
     "OldTree",
     "Outcome",

@@ -184,7 +184,7 @@ def test_a_leftover_is_settled_only_if_it_and_the_clusters_data_are_known_to_be_
     assert not is_outdated(file(201), YOUNG)
     assert not is_outdated(file(2), ESTABLISHED)
     assert not is_outdated(file(201), replace(ESTABLISHED, origin=None))
-    assert not is_outdated(replace(file(201), written_at=0), ESTABLISHED)
+    assert not is_outdated(replace(file(201), written_at=None), ESTABLISHED)
 
 
 @pytest.mark.parametrize(

@@ -59,7 +59,7 @@ class DataCopy:
     """0 if it is unknown. For files with a log, an upper bound."""
     missing_revisions: int = 0
     """How many earlier revisions a salvage would lose."""
-    written_at: float = 0.0
+    written_at: float | None = None
 
     # ---- the result of the comparison
     relation: Relation = Relation.CONTAINED

@@ -138,7 +138,7 @@ def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPositio
         kind=kind,
         name=name_of_path(host, path),
         revision=position.revision,
-        written_at=position.written or 0.0,
+        written_at=position.written,
         is_damaged=lacks_log or not position.has_db,
         has_db_only=lacks_log,
         ssh=host.ssh,

@@ -95,7 +95,7 @@ def _gain(copy: DataCopy) -> int:
     """How many more keys are kept with this copy than with the current data."""
     if copy.comparison is None:
         return 0
-    gain = len(copy.comparison.theirs.own) - len(copy.comparison.ours.own)
+    gain = copy.comparison.theirs.own_count - copy.comparison.ours.own_count
     # Within one history, the earlier state has only the keys that were deleted later. Those are no gain.
     if copy.relation is Relation.AHEAD:
         return max(gain, 0)

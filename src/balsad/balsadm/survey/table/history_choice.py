@@ -213,7 +213,7 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
         return True  # nothing replaces the current data without a comparison
 
     # An unrelated cluster may have taken over a member's address. However many keys it has, they are not ours.
-    is_unrelated = theirs.comparison.common is None and theirs.relation is Relation.DIVERGED
+    is_unrelated = not theirs.comparison.is_related and theirs.relation is Relation.DIVERGED
     is_at_our_address = theirs.is_running and theirs.name in names_of(facts.members)
     is_recorded = bool(facts.recorded_id) and facts.recorded_id == ours.cluster_id
     if is_unrelated and is_at_our_address and (facts.has_quorum or is_recorded):
