@@ -21,7 +21,7 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import CHECKS
-from balsad.balsadm.doctor.control_plane import check_control_plane
+from balsad.balsadm.doctor.control_plane.check import check_control_plane
 from balsad.balsadm.doctor.health import Report, examine
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.doctor.control_plane import check_control_plane
+from balsad.balsadm.doctor.control_plane.check import check_control_plane
 from tests.kit.certs.pki import Pki, key_pem
 
 ETCD = "https://127.0.0.1:2379"

@@ -6,7 +6,3 @@ readiness.py         the wait for the API server
 kubeadm_files.py     reads manifests, kubeconfigs and certificates
 kubeadm_commands.py  builds the commands that are printed
 """
-
-from balsad.balsadm.doctor.control_plane.check import check_control_plane
-
-__all__ = ["check_control_plane"]
