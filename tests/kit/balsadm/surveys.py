@@ -8,6 +8,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.hosts.transport.interface import Refusal
+from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
@@ -50,6 +51,8 @@ OTHER_STATES = {
     "unjoined": (Health.UNSTARTED, replace(EXAMINED, data=DataState.MISSING, installed_name="n3")),
     "foreign": (Health.STOPPED, replace(EXAMINED, data=DataState.OUTDATED, data_of="ff", revision=500)),
     "readded": (Health.UNSTARTED, replace(EXAMINED, data=DataState.DAMAGED, installed_name="n3")),
+    "misfed": (Health.STOPPED, replace(EXAMINED, wrong_keys=WrongKeys(is_from_leader=True))),
+    "miscopied": (Health.STOPPED, replace(EXAMINED, wrong_keys=WrongKeys(is_from_leader=False))),
     "ahead": (Health.STOPPED, replace(EXAMINED, data=DataState.PRESENT, revision=500)),
 }
 
@@ -172,6 +175,8 @@ EXAMPLES = [
     ),
     (with_last(ONE_DOWN, is_zombie=True), "zombie", ONE_DOWN.etcdctl("member", "remove", "3")),
     (replace(THREE, alarms={"0": "CORRUPT"}), "corrupt", THREE.etcdctl("endpoint", "hashkv")),
+    (survey("up", "up", "misfed"), "incomplete-log", "recover reset"),
+    (survey("up", "up", "miscopied"), "without-data", "recover member m3"),
     (survey("up", "up", hashes=hashes(7, 8)), "divergent-tie", "recover member m2"),
     (survey("forced"), "forced", "restart m1 --unset force-new-cluster"),
     (

@@ -200,9 +200,9 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         TableRule(members.corrupt, (Id.CORRUPT,), "A CORRUPT alarm names no member", "Compare the hashes"),
         TableRule(
             members.without_data,
-            (Id.WITHOUT_DATA, Id.DIVERGENT_TIE),
+            (Id.WITHOUT_DATA, Id.DIVERGENT_TIE, Id.INCOMPLETE_LOG),
             "A member's data is missing, damaged, outdated or divergent",
-            "`recover member`; in a tie, compare it with a backup first",
+            "`recover member`; in a tie, compare it with a backup first; `recover reset` if the leader sent wrong data",
         ),
         TableRule(members.lost_hosts, (Id.ABSENT, Id.BLANK), "A host is unreachable or blank", "`--gone MEMBER`"),
         TableRule(

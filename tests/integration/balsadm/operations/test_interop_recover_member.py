@@ -20,6 +20,7 @@ from balsad.balsadm.cluster.members import run_concurrently
 from balsad.balsadm.hosts import detection
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
@@ -78,6 +79,42 @@ def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
     (step,) = done.json["result"]["steps"]
     assert RecoverMember.of_result(step["action"]) == RecoverMember(lost.name)
     assert (counts, inspections.call_count) == ([1], 3)  # the third is the survey after the repair
+
+
+@pytest.mark.long
+def test_a_member_that_gets_wrong_keys_from_the_log_is_stopped_and_a_rebuild_repairs_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a restore without --wal-dir, etcd starts a new log beside the restored database."""
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        cluster.put("load/restored", "kept", cluster[0])
+        for host in cluster.hosts:
+            host.stop()
+        saved = shutil.copy(cluster[0].data_dir / "member/snap/db", tmp_path / "saved.db")
+        for host in cluster.hosts:
+            shutil.rmtree(host.data_dir)
+            own = {"name": host.name, "data_dir": str(host.data_dir), "initial_advertise_peer_urls": host.peer_url}
+            snapshot_restore(
+                RestoreOptions(snapshot_path=str(saved), initial_cluster=cluster.initial, skip_hash_check=True, **own)
+            )
+            shutil.rmtree(host.data_dir / "member/wal")
+            host.start()
+        cluster.wait()
+        leader = cluster.leader()
+        lost = next(host for host in cluster.hosts if host is not leader)
+        lost.kill()
+        shutil.rmtree(lost.data_dir / "member")
+
+        with lost.ended():
+            failed = balsadm("recover", "member", lost.name, "--yes", "-w", "json")
+        advised = balsadm("recover", "--yes", "-w", "json")
+        done = balsadm("recover", "reset", "--yes", "-w", "json")
+
+        assert (failed.code, failed.json["findings"][-1]["id"]) == (1, "other-keys"), failed.out
+        assert (advised.code, advised.json["next"]) == (3, ["balsadm recover reset"]), advised.out
+        assert ("member-down", lost.name) in [(item["id"], item["about"]) for item in advised.json["findings"]]
+        assert done.code == 0, done.out
+        assert (keys_of(cluster), len(cluster.hashes())) == ({b"load/restored"}, 1)
 
 
 @pytest.mark.long

@@ -95,6 +95,8 @@ def host_fields(member: MemberFacts) -> dict[str, object]:
         fields |= {"id": "address-lost", "addresses": ", ".join(host.addresses)}
     elif host.other_data_dir:
         fields |= {"id": "data-elsewhere", "other": host.other_data_dir}
+    elif host.wrong_keys is not None and not host.is_running:
+        fields["id"] = "data-wrong"
     elif host.lacks_log:
         fields["id"] = "log-missing"
     elif host.data in _DATA_TEXTS:

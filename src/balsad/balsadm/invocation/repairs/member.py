@@ -11,6 +11,7 @@ from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hid
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.installed_program import ProgramTooOld
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.operations.engine.gate import is_in_quorum, probe_after_election
@@ -77,7 +78,7 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
             if (diagnosis := diagnose_member(host, context.text)).is_fatal:
                 context.output.say("member.exited")
                 diagnosis.say(context.output)
-            else:
+            elif read_wrong_keys(host) is None:
                 context.output.say("member.startable", command=supervisor_of(host).start_command())
     else:
         context.output.say("member.answers", name=old.name)

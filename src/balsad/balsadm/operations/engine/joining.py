@@ -11,6 +11,7 @@ from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient, WaitExp
 from balsad.balsadm.hosts.data_transfer import data_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.engine.same_keys import require_leader_revision
 
 _EMPTY_BYTES: Final = 128 << 20
 """A member that has received nothing has up to two preallocated WAL segments."""
@@ -30,6 +31,7 @@ def await_data(cluster: ClusterClient, host: MemberHost, member_id: int) -> None
                 raise
             largest = size
         else:
+            require_leader_revision(cluster, member_id, host.name)
             return
 
 

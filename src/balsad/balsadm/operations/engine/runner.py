@@ -72,6 +72,7 @@ from balsad.balsadm.operations.engine.steps import (
     perform,
     set_timeout,
 )
+from balsad.balsadm.operations.engine.wrong_data import withdrawing_wrong_member
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.member_search.member_hosts import has_data
@@ -335,7 +336,12 @@ class Runner:
             data_gate=data_gate,
             report_member=self.report_member,
         )
-        with _releasing_members(cluster_lock, journal), operation.running(), _explaining_failure(operation):
+        with (
+            _releasing_members(cluster_lock, journal),
+            operation.running(),
+            _explaining_failure(operation),
+            withdrawing_wrong_member(operation),
+        ):
             steps = operation.steps()
             started = [host for step in steps if step.id in journal.done for host in step.starts]
             on_all(started, partial(_start_if_stopped, output))

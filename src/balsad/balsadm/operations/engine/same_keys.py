@@ -36,6 +36,37 @@ _PAGE_BYTES: Final = 32 << 20
 """Pages are large, because etcd counts all remaining keys for each of them."""
 
 
+class OtherKeys(Problem):
+    """A member's keys differ from the leader's."""
+
+    def __init__(self, member: str, leader: str, revision: int) -> None:
+        super().__init__("other-keys", member=member, leader=leader, revision=revision)
+        self.member = member
+
+
+def require_leader_revision(cluster: ClusterClient, member_id: int, name: str) -> None:
+    """Raise OtherKeys if a member that has applied the leader's log is below the leader's revision.
+
+    Its hash may still be equal at its own revision, and a learner has none.
+    """
+    leader = cluster.leader()
+    assert leader.status is not None
+    committed = leader.status.raftIndex
+
+    def has_applied(members: list[MemberStatus]) -> MemberStatus | None:
+        for member in members:
+            if member_id == member.member.ID and member.status is not None:
+                is_done = member.revision >= leader.revision or member.status.raftAppliedIndex >= committed
+                return member if is_done else None
+        return None
+
+    # A status has its revision from before its applied index, so only a second one is evidence.
+    for _ in range(2):
+        if cluster.await_member(name, has_applied).revision >= leader.revision:
+            return
+    raise OtherKeys(name, leader.name, leader.revision)
+
+
 def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
     """Compare the keys of these members with the leader's, all at the same time. Raises Problem if they differ."""
 
@@ -59,7 +90,7 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
         comparison = cluster.until("keys", partial(compare, keys))
     if comparison.differing:
         name = comparison.differing[0]
-        raise Problem("other-keys", member=name, leader=comparison.leader, revision=comparison.revision)
+        raise OtherKeys(name, comparison.leader, comparison.revision)
 
 
 def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], path: str, revision: int) -> bool:

@@ -36,7 +36,7 @@ from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
 from balsad.balsadm.operations.engine.joining import free_replayed_history
 from balsad.balsadm.operations.engine.observation import await_healthy
-from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import (
@@ -323,6 +323,7 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self._await_caught_up()  # it may have failed since an interrupted run
+            require_leader_revision(cluster, self.plan.member_id, self.plan.installation.host.name)
             self._require_peer_ports()
             self._require_release()
             cluster.until("promote", attempt, member=self.plan.installation.host.name)

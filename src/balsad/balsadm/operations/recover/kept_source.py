@@ -55,6 +55,10 @@ class KeptSource:
                 KeptLog(self._copied_log()), hosts, positions, lambda sample: look_up_in_file(sample, db)
             )
         source = self._expected_source(positions)
+        if any(log.cluster_id == source.cluster_id and log.end > source.end for log in positions):
+            # While clients write, the log that was read last is the longest. Only what the source still lacks is lost.
+            (again,) = read_positions([plan.host_of(source.name)], or_ask=self._cluster)
+            source = again if again.has_log else source
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
         return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, plan.host_of(source.name)))
 

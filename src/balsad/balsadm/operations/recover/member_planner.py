@@ -161,8 +161,8 @@ class MemberPlanner:
             raise
 
     def _require_route_to_peers(self, host: MemberHost) -> None:
-        """Refuse a member that a firewall separates from all healthy ones: it would never get their data."""
-        if self.old.is_healthy or not can_test_connections(host):
+        """Refuse a member that no healthy member can connect to: it would never get their data."""
+        if not can_test_connections(host):
             return
         peers = [known_member(other) for other in self.others if other.is_healthy]
         hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)

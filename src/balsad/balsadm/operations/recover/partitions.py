@@ -1,7 +1,7 @@
 """Refuses a repair before it stops anything, if a firewall would keep its members from forming a cluster.
 
-Only running members can be tested, because a stopped one accepts no connection anyway. One open direction is enough
-for Raft, so a port that is closed in the other is left to the verification (engine/peer_ports.py).
+Only running members can be tested, because a stopped one accepts no connection anyway. Closed ports that do not
+prevent the repair are left to its verification (engine/peer_ports.py).
 """
 
 from __future__ import annotations
@@ -30,9 +30,13 @@ def refuse_partitioned(hosts: Sequence[MemberHost]) -> None:
 
 
 def refuse_isolated(joining: MemberHost, others: Sequence[MemberHost]) -> None:
-    """Raises Problem if a member that is to join is separated from all the others that can be tested."""
+    """Raises Problem if none of the others can connect to a running member that is to start without data.
+
+    Such a member learns their addresses only from their requests, so the opposite direction does not help.
+    """
     tested = _testable(others)
-    if tested and all(on_all(tested, lambda other: _are_separated(joining, other))):
+    results = on_all(tested, lambda other: _connects(other, joining))
+    if tested and all(result is False for result in results) and can_test_connections(joining):
         raise Problem("member-separated", code=REFUSED, **_describe(joining, tested[0]))
 
 
@@ -42,6 +46,7 @@ def _testable(hosts: Sequence[MemberHost]) -> list[MemberHost]:
 
 
 def _are_separated(first: MemberHost, second: MemberHost) -> bool:
+    """Whether both directions are closed. One is enough for members that know each other."""
     if first.ssh == second.ssh:
         return False
     is_closed = _connects(first, second) is False and _connects(second, first) is False

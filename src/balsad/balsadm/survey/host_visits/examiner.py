@@ -22,6 +22,7 @@ from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
+from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
 from balsad.balsadm.survey.host_visits import listeners, obstacles
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
@@ -129,6 +130,7 @@ class HostExaminer:
             deleted_path=_find_deleted_file(installation), full_disk=obstacles.full_disk(host, obstacles.GROWTH_BYTES)
         )
         try:
+            visit = visit.with_evidence(wrong_keys=read_wrong_keys(host))
             return replace(visit, db_index=read_db(host, applied_index))
         except Problem as problem:
             return visit.with_evidence(unread_files=unknown_because(self.texts, problem))
@@ -144,6 +146,9 @@ class HostExaminer:
         evidence = _with_diagnosis(_read_settings(installation), diagnosis)
         evidence = replace(evidence, is_running=_is_running(member, installation, diagnosis))
 
+        if evidence.obstacle is None and not host.pod and (mark := read_wrong_keys(host)):
+            # A repair has stopped it. Its log names no cause, and its files are no history to choose.
+            return Visit(evidence=replace(evidence, wrong_keys=mark), installation=installation)
         if evidence.obstacle is None:  # otherwise its disk is not mounted, and its files say nothing
             if evidence.is_running:
                 evidence = self.data_check.check_running(evidence, member, host)

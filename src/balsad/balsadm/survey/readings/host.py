@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
+    from balsad.balsadm.hosts.wrong_keys import WrongKeys
     from balsad.balsadm.survey.member_files.positions import DataPosition
 
 EMPTY_REVISION: Final = 1
@@ -113,6 +114,8 @@ class HostEvidence:
     """The revision of its db file, if that was read."""
     log_index: int | None = None
     """The index of the last entry of its WAL, if that was read."""
+    wrong_keys: WrongKeys | None = None
+    """The mark that a repair has left on its data, because the verification of its keys has failed."""
     lacks_log: bool = False
     """Whether its WAL is absent, rather than unreadable."""
     has_served: bool = False

@@ -94,6 +94,8 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.SERVING
     if health is Health.UNSTARTED:
         return Condition.UNSTARTED
+    if host.wrong_keys is not None:  # a start would only make it serve them again
+        return Condition.WITHOUT_DATA
     if host.lacks_log and not member.responds:  # in a crash loop, it seems in turn stopped, hung and without a leader
         return Condition.WITHOUT_DATA
     return _BY_HEALTH.get(health) or _condition_on_host(member)

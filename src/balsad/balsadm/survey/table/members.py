@@ -63,10 +63,21 @@ def corrupt(case: Case) -> Iterator[Situation]:
 def without_data(case: Case) -> Iterator[Situation]:
     """Replace a member's unusable data with that of the others. In a tie of hashes, the operator must agree."""
     for member in case.having(Condition.WITHOUT_DATA):
-        if (divergence := case.facts.divergent.get(member.name)) and not divergence.is_outvoted:
+        mark = member.host.wrong_keys
+        if mark is not None and mark.is_from_leader:  # that repair has been tried, and has produced this data
+            yield offered(_rebuild_without(case, member), SituationId.INCOMPLETE_LOG, member.name)
+        elif (divergence := case.facts.divergent.get(member.name)) and not divergence.is_outvoted:
             yield offered(RecoverMember(member.name), SituationId.DIVERGENT_TIE, member.name)
         else:
             yield repaired_by(RecoverMember(member.name), SituationId.WITHOUT_DATA, member.name)
+
+
+def _rebuild_without(case: Case, wrong: MemberFacts) -> Reset:
+    """Return a rebuild from the data of the other members."""
+    serving = case.having(Condition.SERVING)
+    if wrong.host.is_running and serving:  # its log is as long as theirs, so the source must be named
+        return Reset(serving[0].name)
+    return Reset()  # takes the newest log after the stop, and so loses no write
 
 
 def lost_hosts(case: Case) -> Iterator[Situation]:

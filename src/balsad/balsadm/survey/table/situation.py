@@ -59,6 +59,7 @@ class SituationId(StrEnum):
     FULL = "full"
     CORRUPT = "corrupt"
     WITHOUT_DATA = "without-data"
+    INCOMPLETE_LOG = "incomplete-log"
     DIVERGENT_TIE = "divergent-tie"
     ABSENT = "absent"
     BLANK = "blank"

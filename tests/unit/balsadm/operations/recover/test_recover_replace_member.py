@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import shlex
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -10,11 +12,16 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
+from balsad.balsadm.operations.recover.member_planner import MemberPlanner
 from balsad.balsadm.operations.recover.member_selection import find_member
 from balsad.balsadm.survey.member_search.member_hosts import refuse_host_of_another
+from balsad.balsadm.survey.situations import situations
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts.commands import commands_in
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
+from tests.kit.balsadm.surveys import RUNS, THREE, hashes, with_last
 
 
 def members(count: int, *silent: int, version: str = "3.6.17") -> list[MemberStatus]:
@@ -91,3 +98,19 @@ def test_a_name_stays_one_argument_of_the_next_command() -> None:
     (command,) = commands_in("problem.restart-without-data", {"member": "a `balsadm b`; c"})
 
     assert shlex.split(command) == ["balsadm", "recover", "member", "a `balsadm b`; c"]
+
+
+def test_no_member_on_another_host_is_added_beside_a_loopback_peer_url() -> None:
+    seen = members(1)
+    seen[0].member.peerURLs[0] = "http://localhost:2380"
+    planner = MemberPlanner(SimpleNamespace(recorded=()), None, None, RecoverMember("m2", "http://host2:2380"), seen)
+
+    with pytest.raises(Problem, match="peer-url-local"):
+        planner.plan(journal=None, upgraded_to="")
+
+
+def test_a_member_that_runs_with_wrong_keys_from_the_leader_is_not_replaced_again() -> None:
+    marked = replace(RUNS, wrong_keys=WrongKeys(is_from_leader=True))
+    facts = with_last(replace(THREE, hashes=hashes(7, 7, 8)), host=marked)
+
+    assert situations(facts)[0].command == "balsadm recover reset --from m1"

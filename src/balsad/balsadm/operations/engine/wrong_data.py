@@ -1,0 +1,85 @@
+"""Takes a member out of service that an operation has started with the wrong keys.
+
+A member that joins replays the leader's log. After some restores by hand that log lacks the restored keys, so the
+member is healthy by every other measure. Its data is marked, so that the next survey neither starts it nor advises the
+same repair again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from balsad.balsadm.base.journal import END
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.session import FAILURES
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.wrong_keys import WrongKeys, mark_wrong_keys
+from balsad.balsadm.operations.engine import gate
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.same_keys import OtherKeys, check_same_keys
+from balsad.balsadm.operations.engine.steps import Operation
+from balsad.balsadm.survey.table.actions import Operate, RecoverMember, Reset
+from balsad.balsadm.survey.table.situation import RECOVER
+
+
+@contextmanager
+def withdrawing_wrong_member(operation: Operation[Any]) -> Iterator[None]:
+    """If the block finds that a member has got wrong data, stop that member and end the operation."""
+    try:
+        yield
+    except OtherKeys as problem:
+        host = _host_with_new_data(operation.intent(), problem.member)
+        if host is None:
+            raise
+        if END not in operation.journal.done:
+            operation.fail(problem)
+        problem.suggest(RECOVER)
+        try:
+            _withdraw(operation, host, problem)
+        except FAILURES as error:
+            output, cause = operation.runtime.output, operation.runtime.session.problem_of(error)
+            output.note("wrong-keys.not-stopped", member=host.name, reason=output.text.reason(cause.id, cause.facts))
+        raise
+
+
+def _host_with_new_data(intent: Intent, name: str) -> MemberHost | None:
+    """Return the member's host, unless it has kept its data."""
+    is_restarted = any(change.host.name == name for change in intent.restarted)
+    if is_restarted or name not in intent.started:
+        return None
+    return next((host for host in intent.hosts if host.name == name), None)
+
+
+def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -> None:
+    cluster, output = operation.cluster, operation.runtime.output
+    members = cluster.probe()
+    # If the others differ among themselves, it may be the leader that is wrong. The next survey counts their votes.
+    followers = [member for member in members if member.role == "follower" and member.name != host.name]
+    check_same_keys(cluster, *filter(gate.is_in_quorum, followers))
+
+    is_from_leader = not operation.intent().is_new_cluster
+    repair: Operate = RecoverMember(host.name)
+    if is_from_leader:
+        output.note("wrong-keys.from-leader")
+        repair = Reset(cluster.leader().name)
+    problem.suggest(repair.line)
+    if all(member.name != host.name for member in members):
+        return  # `member add` has removed its learner
+    supervisor = supervisor_of(host)
+    if not supervisor.is_data_reachable_while_running:  # Kubernetes would start the pod again
+        output.note("wrong-keys.serves", member=host.name)
+        return
+
+    mark_wrong_keys(host, WrongKeys(is_from_leader))
+    problem.suggest(RECOVER)
+    try:
+        gate.require_quorum(members, gate.Disruption(name=host.name))
+    except Problem:
+        output.note("wrong-keys.serves", member=host.name)
+        return
+    cluster.disconnect()
+    supervisor.stop()
+    output.note("wrong-keys.stopped", member=host.name)
