@@ -1,6 +1,8 @@
 """`restore COPY --merge` after a restore by hand, and the names by which commands take a copy."""
 
+import os
 import shutil
+import time
 from contextlib import closing
 
 import pytest
@@ -8,6 +10,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.rollback import write_steps
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.survey.copies import reading
 from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
@@ -150,6 +153,11 @@ def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeyp
         write_and_compact("/start", 1)
         copy_data(cluster, tmp_path / "first", tmp_path / "second")
         write_and_compact("/a", 40)
+        with monkeypatch.context() as patch:  # the copies of its own past need no transfer
+            patch.setattr(reading, "with_log", lambda read: pytest.fail(f"{read.copy.name} is transferred"))
+            for name in ("first", "second"):
+                os.utime(tmp_path / name / "member/snap/db", (time.time() + 2,) * 2)  # hosts report whole seconds
+            assert balsadm("recover").code == 0
         swap_data(cluster, aside=tmp_path / "m1.a", back=tmp_path / "first")
         write_and_compact("/b", 20)
         swap_data(cluster, aside=tmp_path / "m1.b", back=tmp_path / "second")

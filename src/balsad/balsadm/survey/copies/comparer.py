@@ -26,7 +26,7 @@ from balsad.balsadm.survey.copies.screen import Screening, Sign
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, has_same_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.member_files.sampled_writes import is_seen_to_lack, look_up_on_host
+from balsad.balsadm.survey.member_files.sampled_writes import is_seen_to_lack, look_up_on_host, read_tail
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.case import names_of
 from balsad.balsadm.survey.table.copy_order import is_declined, is_leftover, is_outdated, ranked
@@ -76,7 +76,18 @@ class Comparer:
         """Return the evidence on a copy that shows a sign of a break; None for any other copy."""
         screening = self._read_screening(read)
         sign = screen.find_sign(read.copy, screening, self.current.data)
+        if sign is Sign.SET_ASIDE and read.has_unread_log and self._has_no_own_key(read):
+            sign = None
         return screening if sign is not None or self._is_forgotten(screening) else None
+
+    def _has_no_own_key(self, read: ReadCopy) -> bool:
+        """Whether a few pages prove that the cluster has each key that a db file wrote after their last shared put."""
+        with self.search.skipping(read.copy.name):
+            shared = self.current.surviving_puts(read.position.db_revision)
+            if (tail := read_tail(shared, read.host, read.db_path)) is not None:
+                sampled = self.current.look_up(tail)
+                return not tail.writes or (sampled.has_every_key and sampled.match is not Match.DIFFERENT)
+        return False
 
     def _read_screening(self, read: ReadCopy) -> Screening:
         """Look up the copy's sampled writes. Compare the logs too, unless the samples have cleared it."""

@@ -43,6 +43,8 @@ class Sampled:
     """Otherwise, a match shows only a common beginning."""
     lacks_every_key: bool = False
     """Whether a running member has none of the sampled keys, not even in a later version."""
+    has_every_key: bool = False
+    """Whether a running member has compacted all sampled writes, and has had their keys ever since."""
 
 
 def combine(verdicts: Iterable[Match]) -> Match:

@@ -37,6 +37,7 @@ from balsad.server.storage.bolt import View
 T = TypeVar("T")
 _ROWS: Final = 8
 """From each end. The newest rows differ first, and the oldest are the most likely to survive a compaction."""
+_TAIL_ROWS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,25 +120,41 @@ def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Samp
 
 def is_seen_to_lack(sample: Sample, host: MemberHost, path: str) -> bool:
     """Whether a db file is readable, and lacks a sampled write. Raises Problem for an unreachable host."""
+    return bool(sample.writes and _read_if_readable(host, lambda view: _lacks_a_write(view, sample), path))
 
-    def lacks_a_write(view: View) -> bool:
-        for row, write in sample.writes.items():
-            value = FileBuckets("", view).get(schema.KEY, row)
-            if not value or _decode_write(row, value) != write:
-                return True
-        return False
 
-    return bool(sample.writes and _read_if_readable(host, lacks_a_write, path))
+def read_tail(shared: Sample, host: MemberHost, path: str) -> Sample | None:
+    """Read all writes of a db file that follow the `shared` ones. Raises Problem for an unreachable host.
+
+    Returns None if the file is unreadable, lacks a shared write, or has more than a few pages of later ones.
+    """
+
+    def read(view: View) -> Sample | None:
+        if _lacks_a_write(view, shared):
+            return None
+        first = max(write.mod_revision for write in shared.writes.values()) + 1
+        rows = FileBuckets("", view).scan(schema.KEY, first.to_bytes(8), None, _TAIL_ROWS_MAX)
+        return Sample(_read_writes(view, first, _TAIL_ROWS_MAX)) if len(rows) < _TAIL_ROWS_MAX else None
+
+    return _read_if_readable(host, read, path) if shared.writes else None
+
+
+def _lacks_a_write(view: View, sample: Sample) -> bool:
+    for row, write in sample.writes.items():
+        value = FileBuckets("", view).get(schema.KEY, row)
+        if not value or _decode_write(row, value) != write:
+            return True
+    return False
 
 
 def _is_deletion(write: KeyValue) -> bool:
     return write.version == 0
 
 
-def _read_writes(view: View, first_revision: int) -> dict[bytes, KeyValue]:
+def _read_writes(view: View, first_revision: int, limit: int = _ROWS) -> dict[bytes, KeyValue]:
     """Read a few rows from a revision on."""
     writes = {}
-    for row, value in FileBuckets("", view).scan(schema.KEY, max(0, first_revision).to_bytes(8), None, _ROWS):
+    for row, value in FileBuckets("", view).scan(schema.KEY, max(0, first_revision).to_bytes(8), None, limit):
         if value:  # a restore marks its new revision with an empty row
             writes[row] = _decode_write(row, value)
     return writes
@@ -197,7 +214,7 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
         return response.kvs[0] if response.kvs else None
 
     matches = {}
-    has_surviving_key = False
+    surviving_count = 0
     for row, write in sample.writes.items():
         try:
             matches[row] = _match_at_its_revision(write, await get(write.key, write.mod_revision))
@@ -206,10 +223,14 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
             if present is None or present.create_revision > write.mod_revision:
                 matches[row] = Match.UNKNOWN  # the key may have been deleted since
             else:
-                has_surviving_key = True
+                surviving_count += 1
                 matches[row] = _match_present_version(write, present)
     sampled = _summarize(sample, matches)
-    return replace(sampled, lacks_every_key=sampled.match is Match.UNKNOWN and not has_surviving_key)
+    return replace(
+        sampled,
+        lacks_every_key=sampled.match is Match.UNKNOWN and surviving_count == 0,
+        has_every_key=surviving_count == len(sample.writes),
+    )
 
 
 def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:
