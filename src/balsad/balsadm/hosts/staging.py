@@ -30,6 +30,7 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, HostFailed, mach
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.output.progress import stage
 from balsad.base.checksum import crc32c
+from balsad.base.trailing_zeros import size_without_zeros
 
 _SCRIPT: Final = PATHS + load_script(__name__, "staging.sh")
 _BLOCK_BYTES: Final = 1 << 20
@@ -51,11 +52,9 @@ def identify(path: str) -> str:
 def refer_to_staged(member_dir: str, db_id: str) -> None:
     """Prepare a `member` directory without a db for its archive. The host restores the zeros at the end of its log."""
     (segment,) = glob.glob(os.path.join(glob.escape(member_dir), "wal", "*.wal"))
-    size = used = os.path.getsize(segment)
+    size = os.path.getsize(segment)
     with open(segment, "r+b") as file:
-        while used > _BLOCK_BYTES and os.pread(file.fileno(), _BLOCK_BYTES, used - _BLOCK_BYTES) == bytes(_BLOCK_BYTES):
-            used -= _BLOCK_BYTES
-        file.truncate(used)
+        file.truncate(size_without_zeros(file.fileno()))
     with open(os.path.join(member_dir, _STAGED), "w") as marker:
         marker.write(f"{db_id} {size}\n")
 

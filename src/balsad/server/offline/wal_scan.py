@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from balsad.base.checksum import crc32c
+from balsad.base.trailing_zeros import size_without_zeros
 from balsad.base.wire import WireError
 from balsad.server.env.real import real_env
 from balsad.server.raft.codec import decode_entry_at, decode_hard_state
@@ -29,7 +30,6 @@ from balsad.server.storage.wal.segments import SEGMENT_BYTES, list_segments
 
 # A length field below 4 GiB, followed by the start of a record: its type, and the tag of its checksum.
 _FRAME: Final = re.compile(rb"(?=....\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10)", re.DOTALL)
-_ZEROS: Final = bytes(1 << 20)
 _RESTORED_TERM: Final = 1
 """`etcdutl snapshot restore` writes a snapshot of this term. A running member's snapshots have later terms."""
 
@@ -135,12 +135,13 @@ def scan_log(wal_dir: str) -> Iterator[ScannedLog]:
                 continue
             with open(segment.path, "rb") as file:
                 mapping = files.enter_context(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
-            _scan_segment(log, segment.path, mapping, is_last=segment is segments[-1])
+                end_of_data = min(size_without_zeros(file.fileno()), len(mapping))
+            _scan_segment(log, segment.path, mapping, end_of_data, is_last=segment is segments[-1])
         yield log
 
 
-def _scan_segment(log: ScannedLog, path: str, data: mmap.mmap, *, is_last: bool) -> None:
-    offset, end_of_data = 0, _end_of_data(data)
+def _scan_segment(log: ScannedLog, path: str, data: mmap.mmap, end_of_data: int, *, is_last: bool) -> None:
+    offset = 0
     if not end_of_data:
         log.add_damage(Damage(path, 0, "the file contains only zeros"))
     previous_crc: int | None = None
@@ -184,15 +185,3 @@ def _next_frame(data: mmap.mmap, start: int, end: int) -> int:
     """The offset of the next plausible frame; `end` if there is none."""
     aligned = (match.start() for match in _FRAME.finditer(data, start, end) if match.start() % FRAME_HEAD_BYTES == 0)
     return next(aligned, end)
-
-
-def _end_of_data(data: mmap.mmap) -> int:
-    """The size of a segment without the preallocated zeros at its end."""
-    end = len(data)
-    while end:
-        start = max(0, end - len(_ZEROS))
-        chunk = data[start:end]
-        if chunk != _ZEROS[: len(chunk)]:
-            return start + len(chunk.rstrip(b"\0"))
-        end = start
-    return 0
