@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import json
 import logging
 import os
@@ -59,6 +60,9 @@ class DemoCluster:
                 raise self._failure("guard")
             with suppress(RequestError):
                 write_order_count(client, 0)
+            # A listing needs a new process, which would compete with the guard for the CPU.
+            if not glob.glob("backups/**/changes/*/*-*-*", root_dir=self.directory.path, recursive=True):
+                return False
             listing = self._start("backup", "list", "-w", "json", output=subprocess.PIPE).communicate()[0]
             return bool(listing and json.loads(listing)["result"].get("changes"))
 

@@ -13,7 +13,10 @@ from tests.kit.balsadm.demo import BIN, running_demo
 from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
-SCENARIOS = ("deleted-keys", "lost-member", "full-database", "lost-majority")
+SCENARIOS = {
+    "balsad": ("deleted-keys", "full-database", "lost-majority"),  # the README's test repairs a lost member
+    "3.7": ("deleted-keys", "lost-member", "full-database", "lost-majority"),
+}
 MAKE_DEMO = ("make", "-s", "demo", f"VENV={BIN.parent}", f"--old-file={BIN.parent}/.installed")
 """Uses the tests' own environment, instead of installing another."""
 
@@ -21,7 +24,8 @@ MAKE_DEMO = ("make", "-s", "demo", f"VENV={BIN.parent}", f"--old-file={BIN.paren
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
-def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, server):
+def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, monkeypatch, server):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     command = MAKE_DEMO if server == "balsad" else [BIN / "balsadm", "demo", "--etcd", judges.judge(server)]
     with running_demo(tmp_path, *command) as demo:
         settings = demo.run("etcdctl get --prefix /app/config/")
@@ -31,7 +35,7 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
         expected = '"about": "/app/reports/"' if server == "balsad" else '"id": "heavy-reader"'
         wait_until(lambda: expected in demo.shell("balsadm top -w json").stdout, lambda: demo.shell("balsadm top"))
         assert demo.run(repair).strip() == "8"
-        for scenario in SCENARIOS:
+        for scenario in SCENARIOS[server]:
             repair = json.loads(demo.run(f"balsadm demo break {scenario} -w json"))["result"]["repair"]
             if scenario == "deleted-keys":
                 assert demo.run("etcdctl get --prefix /app/config/") == ""
@@ -43,6 +47,7 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
             assert demo.run("etcdctl get --prefix /app/config/") == settings
         assert demo.shell("balsadm demo").returncode == 3
         members = [Path("/proc", path.read_text().strip(), "cmdline") for path in demo.directory.glob("*.pid")]
+        assert_losing_the_leader_returns_after_the_election(demo)
 
     assert len(members) == 3
     assert [path for path in members if path.exists() and path.read_bytes()] == []
@@ -50,13 +55,8 @@ def test_each_scenario_is_repaired_and_ctrl_c_removes_everything(tmp_path, serve
     assert not demo.user_config.exists()
 
 
-@pytest.mark.slow
-@pytest.mark.long
-@pytest.mark.parametrize("server", ["balsad", *soak("3.7")])
-def test_losing_the_leader_returns_after_the_election(tmp_path, monkeypatch, server):
-    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-    flags = [] if server == "balsad" else ["--etcd", judges.judge(server)]
-    with running_demo(tmp_path, BIN / "balsadm", "demo", *flags) as demo, DemoDirectory().client() as client:
+def assert_losing_the_leader_returns_after_the_election(demo):
+    with DemoDirectory().client() as client:
         members = {member.name: member for member in client.cluster.members().members}
         lost = members.pop("m3")
         demo.run(f"etcdctl move-leader {lost.ID:x}")
