@@ -14,15 +14,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 
 
 @pytest.mark.parametrize(
-    ("scenario", "layout", "server"),
+    ("scenario", "layout", "server", "key_type"),
     [
-        ("unrecorded_member_is_renewed+all_expired", "guide", "3.5"),
-        ("renewal_under_load", "guide", "3.5"),
-        ("ca_expires_tomorrow", "kubeadm", "balsad"),
+        ("unrecorded_member_is_renewed+all_expired", "guide", "3.5", "ecdsa"),
+        ("renewal_under_load", "guide", "3.5", "rsa"),
+        ("ca_expires_tomorrow", "kubeadm", "balsad", "ecdsa"),
     ],
 )
-def test_scenario(scenario: str, layout: str, server: str, tmp_path: Path) -> None:
-    play(SCENARIOS, scenario, tmp_path, layout=layout, server=server)
+def test_scenario(scenario: str, layout: str, server: str, key_type: str, tmp_path: Path) -> None:
+    play(SCENARIOS, scenario, tmp_path, layout=layout, server=server, key_type=key_type)
 
 
 @pytest.mark.soak
@@ -38,7 +38,7 @@ def test_scenario(scenario: str, layout: str, server: str, tmp_path: Path) -> No
     ],
 )
 def test_matrix(scenarios: str, layout: str, server: str, tmp_path: Path) -> None:
-    play(SCENARIOS, scenarios, tmp_path, layout=layout, server=server)
+    play(SCENARIOS, scenarios, tmp_path, layout=layout, server=server, key_type="rsa" if layout == "guide" else "ecdsa")
 
 
 @pytest.mark.soak

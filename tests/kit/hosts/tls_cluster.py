@@ -53,9 +53,11 @@ def server_command(server: str) -> tuple[str, ...]:
 class TlsCluster:
     """Members etcd01, etcd02 and etcd03 on 10.0.0.31 to 10.0.0.33, known to balsadm as the cluster `prod`."""
 
-    def __init__(self, hosts: list[SystemdHost], folder: Path, layout: str, server: str) -> None:
+    def __init__(
+        self, hosts: list[SystemdHost], folder: Path, layout: str, server: str, key_type: str = "ecdsa"
+    ) -> None:
         self.hosts, self.folder, self.layout, self.server = hosts, folder, layout, server
-        self.pki = Pki(key_type="rsa" if layout == "guide" else "ecdsa")
+        self.pki = Pki(key_type=key_type)
         self.spares: list[SystemdHost] = []
         self.names: dict[str, str] = {}
         """By host: the name of a member that has replaced another."""
@@ -270,19 +272,24 @@ class TlsCluster:
             changed.append({path for path in paths if not path.startswith(_VOLATILE) and "__pycache__" not in path})
 
 
-def play(module: str, scenarios: str, folder: Path, *, layout: str = "guide", server: str = "3.5") -> None:
-    """Run scenarios, joined by "+", one after the other on one new cluster. Skips where that is impossible."""
+def play(
+    module: str, scenarios: str, folder: Path, *, layout: str = "guide", server: str = "3.5", key_type: str = "ecdsa"
+) -> None:
+    """Run scenarios, joined by "+", one after the other on one new cluster. Skips where that is impossible.
+
+    RSA keys are expensive while members keep retrying their handshakes.
+    """
     if not Path("/lib/systemd/systemd").exists():
         pytest.skip("systemd is not installed")
     server_command(server)
-    sandbox.run(f"{scenarios},{layout},{server}", folder, 1500.0, body=module)
+    sandbox.run(f"{scenarios},{layout},{server},{key_type}", folder, 1500.0, body=module)
 
 
 def run_scenarios(functions: Mapping[str, object], *, members: int = 3, spares: int = 0) -> int:
     """The main function of a scenario module, inside the sandbox. `spares` are hosts without a member."""
-    (scenarios, layout, server), directory = sys.argv[1].split(","), Path(sys.argv[2])
+    (scenarios, layout, server, key_type), directory = sys.argv[1].split(","), Path(sys.argv[2])
     with systemd_hosts(directory, sorted({str(sandbox.ROOT), sys.prefix}), members + spares) as hosts:
-        cluster = TlsCluster(hosts[:members], directory, layout, server)
+        cluster = TlsCluster(hosts[:members], directory, layout, server, key_type)
         cluster.spares = hosts[members:]
         if members:
             cluster.install()
