@@ -94,7 +94,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.uncompared": "It is unknown whether the data that is kept has continued that of {members}. If a reinstallation or a restore separates them, older writes are lost too.",
     "finding.starts-newer-series": "{about} will start as etcd {found}, but the cluster's version was {version}. This is an upgrade without the checks of `balsadm upgrade`. To avoid it, install etcd {version} on {host} first.",
     "finding.runs-newer-series": "{about} now runs etcd {found}, but the cluster's version was {version}. If that is not intended, check which program it starts.",
-    "loss.serving": "Still serving: {members}. Writes that are accepted there until the stop can be lost too.",
+    "loss.serving": "Still serving: the cluster of {members}. Writes that it accepts until the stop can be lost too.",
     "loss.unexamined": "The data of {members} is missing or unreachable. Writes that only this data had are lost; their number is unknown.",
     "loss.incomplete": "What can be read of the files of {members} may not include every acknowledged write. Any others are lost; their number is unknown.",
     "loss.v2": "Lost writes: {member} has {count} keys of the v2 API that the source lacks or has with another value, below {prefixes}. They remain only in its old data.",
