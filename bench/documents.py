@@ -74,7 +74,7 @@ class Documents:
 
     def set_source(self, table: str, conditions: Row, runs: str) -> None:
         """Record where a table of the server's figures comes from."""
-        version = f"{conditions['version']} (`{conditions['commit']}`)"
+        version = str(conditions["version"])
         self.set_row("sources", [table, runs, version, conditions["interpreter"]])
 
     def set_headline(self, headline: Headline, median: float, ratios: Sequence[float]) -> None:

@@ -44,7 +44,7 @@ def _cells(runs: Sequence[Row]) -> list[str]:
         pair("sent_bytes", 2**30, 1) if runs[0]["ours"]["sent_bytes"] else "",
         pair("memory_bytes", 2**20, 0),
         pair("disk_bytes", 2**30, 1),
-        "{version} (`{commit}`), {etcd}".format(**runs[0]["conditions"]),
+        "{version}, {etcd}".format(**runs[0]["conditions"]),
     ]
 
 

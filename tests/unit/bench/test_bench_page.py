@@ -52,7 +52,7 @@ def test_a_partial_run_replaces_only_its_table_and_its_source() -> None:
 
     assert [part.name for part in page.PARTS if before.part(part.name) != after.part(part.name)] == ["memory"]
     sources = zip(before.part("sources").splitlines(), after.part("sources").splitlines(), strict=True)
-    assert [new for old, new in sources if old != new] == ["| Memory | 2 | 9.9 (`abc`) | CPython 4 |"]
+    assert [new for old, new in sources if old != new] == ["| Memory | 2 | 9.9 | CPython 4 |"]
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     documents = recovery_page.render(result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS)
 
     times = "| 3 | 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
-    line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9 (`abc`), 3.7.5 |"
+    line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9, 3.7.5 |"
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
     for path, tie in zip(READMES, ("tie", "持平"), strict=True):
         assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 3
