@@ -51,6 +51,15 @@ def run_with_servers(script, directory):
     )
 
 
+def run_on_free_ports(script, documented_ports, directory):
+    with ExitStack() as stack:
+        ports = {str(documented): HeldPort() for documented in documented_ports}
+        for port in ports.values():
+            stack.callback(port.release)
+        script = re.sub(rf":({'|'.join(ports)})\b", lambda match: f":{ports[match[1]].number}", script)
+        return run_with_servers(script, directory)
+
+
 def test_every_command_has_existing_flags():
     lines = [line for page in DOCS.rglob("*.md") for line in commands(page)]
     assert len(lines) > 100
@@ -106,14 +115,21 @@ def test_three_members_start_on_one_machine(tmp_path):
 def test_tls_and_authentication_are_enabled_as_described(tmp_path):
     assert shell_blocks("guides/secure-server.md") == shell_blocks("guides/secure-server.zh.md")
     script = "".join(shell_blocks("guides/secure-server.md"))
-    with ExitStack() as stack:
-        for default in (2379, 2380):
-            port = HeldPort()
-            stack.callback(port.release)
-            script = re.sub(rf":{default}\b", f":{port.number}", script)
-        done = run_with_servers(script, tmp_path)
+    done = run_on_free_ports(script, (2379, 2380), tmp_path)
     assert done.stdout.endswith("Authentication Enabled\nOK\ndenied\n"), done.stderr
     assert "etcdserver: permission denied" in done.stderr
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not shutil.which("openssl"), reason="openssl is not installed")
+def test_the_upgrade_guide_finds_a_refused_certificate(tmp_path):
+    certificates = shell_blocks("guides/secure-server.md")[0]
+    weaken = "openssl req -new -key app-key.pem -subj /CN=app |"
+    weaken += " openssl x509 -req -sha224 -CA ca.pem -CAkey ca-key.pem -extfile app.ext -out app.pem\n"
+    script = certificates + weaken + shell_blocks("guides/upgrade-balsad.md")[0]
+    done = run_on_free_ports(script, (32379, 32380), tmp_path)
+    assert re.findall(r"refused: (\w+)", done.stdout) == ["app"], done.stderr
+    assert "rejected connection" in (tmp_path / "trial.log").read_text()
 
 
 @pytest.mark.slow
