@@ -347,7 +347,10 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },
-        "operations.recover.replace_member": {"find_member": "operations.recover.member_selection:find_member"},
+        "operations.recover.replace_member": {
+            "find_member": "operations.recover.member_selection:find_member",
+            "reinstall_commands": "operations.recover.member_plan:reinstall_commands",
+        },
         "operations.recover.survivors": {"read_survivor": "survey.member_files.positions:read_log_end"},
     }.items()
 }

@@ -54,7 +54,7 @@ def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
         if isinstance(action, SalvageData):
             return _run(runner, planner, planner.from_damaged_data)
         with surveying_once(runner.host_surveys):
-            is_from_member = not action.source or action.source in planner.find_members().names
+            is_from_member = not action.source or action.source in planner.find_members().known.names
         if is_from_member:
             return _run(runner, planner, planner.from_survivor)
     return restore_cluster(launcher, action)

@@ -2,7 +2,7 @@
 
 Replacing one member
     member_selection, member_planner   select the member, and check its host
-    replace_member                     the plan, the goal and the steps
+    member_plan, replace_member        the plan and the goal; the steps
 
 Creating a new cluster
     rebuild                            the planner
@@ -10,9 +10,12 @@ Creating a new cluster
     outage_gate, partitions, search,   refusals: a quorum, a firewall, newer data at a former address,
     distribution_procedure             or a product with a procedure of its own
     survivors, source_choice           choose the newest log, and verify that member's data
+    source_report                      what the plan says about that member
     cluster_plan, new_data, v2_data    the plan, and the members' new data
     succession                         its first revision, and its timeline in the backups
     new_cluster, kept_source           the steps; what they tell the data gate about the source
+    rebuild_resumption                 the steps to repeat after an interruption
+    cluster_startup                    waits for the new members
     rebuild_goal                       compares the result with the source
 
 Other repairs

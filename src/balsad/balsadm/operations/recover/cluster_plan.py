@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
@@ -34,6 +35,18 @@ from balsad.balsadm.survey.write_loss.kept_evidence import read_mark, with_earli
 from balsad.server.offline.db_file import open_view
 
 _NO_QUOTA: Final = 0
+
+
+class RebuildStep(StrEnum):
+    """The steps in their order, with the IDs that journals store."""
+
+    STAGE = "stage-all"
+    STOP = "stop-all"
+    FETCH = "fetch-source"
+    APPLY = "apply-log"
+    MAKE = "make-all"
+    PLACE = "place-all"
+    COMPARE = "compare-all"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,6 +110,14 @@ class ClusterPlan:
         """Whether this ID is the one that the unique token yields. A journal without `made_id` accepts any."""
         return not self.made_id or cluster_id == self.made_id
 
+    @property
+    def has_new_db(self) -> bool:
+        """Whether `make_data` has written the db file that all members get."""
+        return bool(self.db_id)
+
+    def without_new_db(self) -> ClusterPlan:
+        return replace(self, db_id="")
+
     def host_of(self, name: str) -> MemberHost:
         return next(host for host in self.hosts if host.name == name)
 
@@ -116,39 +137,42 @@ class ClusterPlan:
         return SnapshotMark(revision=self.revision % REVISIONS_AHEAD)
 
 
-def make_data(
-    plan: ClusterPlan,
-    snapshot: str,
-    name: str,
-    directory: str,
-    *,
-    is_partial: bool = False,
-    is_salvaged: bool = False,
-    salvaged_from: str = "",
-) -> ClusterPlan:
-    """Write the new db and each member's archive to `directory`, and return the updated plan. Raises Problem.
+@dataclass(frozen=True, slots=True)
+class SourceFile:
+    """The db file from which the new cluster is made."""
 
-    `snapshot` is the source's db file, which messages call `name`.
-    `is_salvaged`: the file was just made from COPY, and verified. It is used up, like a temporary file.
-    `is_partial`, `salvaged_from`: see `SnapshotMark`.
-    """
-    if not is_salvaged:
-        verify_source(snapshot, name)
-    plan = _with_source_described(plan, snapshot, is_partial=is_partial, salvaged_from=salvaged_from)
+    path: str
+    name: str
+    """What messages call it."""
+    is_from_member: bool = False
+    """Whether this operation has made it from COPY, a member's data dir. It is then verified, and may be used up."""
+    is_partial: bool = False
+    """Whether it was salvaged from damaged files, and lacks writes."""
+    salvaged_from: str = ""
+    """The fingerprint of the files from which it was salvaged; empty if it was not."""
+
+
+def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterPlan:
+    """Write the new db and each member's archive to `directory`, and return the updated plan. Raises Problem."""
+    if not source.is_from_member:
+        verify_source(source.path, source.name)
+    plan = _with_source_described(plan, source)
 
     hosts = [host for host in plan.hosts if host.name in plan.members]
     db = os.path.join(directory, NEW_DB)
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=_NO_QUOTA)
     with os_errors_as("system", path=db):
-        compact_source(snapshot, name, db, quota_bytes, moves_it=is_salvaged or is_scratch_file(snapshot))
+        compact_source(
+            source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
+        )
     if not plan.is_from_survivor:  # A survivor's data is accepted anyway: a full cluster is better than none.
-        require_quota(db, name, quota_bytes)
+        require_quota(db, source.name, quota_bytes)
     on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
     if plan.origin is not None and plan.origin.is_member:
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
 
     # The keys of the v2 API are not in a db file, so only a whole data dir can supply them.
-    data_dir = os.path.join(directory, COPY) if is_salvaged else data_dir_of(snapshot)
+    data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
     v2, leaves_v2_keys = V2State(), False
     if data_dir and supports_v2(plan.former_version):
         v2, leaves_v2_keys = carried_over(data_dir, hosts)
@@ -165,15 +189,15 @@ def make_data(
     )
 
 
-def _with_source_described(plan: ClusterPlan, snapshot: str, *, is_partial: bool, salvaged_from: str) -> ClusterPlan:
+def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
     """Record where the source ends and which releases can open it, before a compaction changes the file."""
-    with open_view(snapshot) as view:
-        mark = read_mark(view, is_partial=is_partial, salvaged_from=salvaged_from)
+    with open_view(source.path) as view:
+        mark = read_mark(view, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
         if not plan.is_from_survivor:
             mark = with_earlier_members(mark, view, plan.hosts)
         if (series := cluster_series(view)) is not None:
             plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
-    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(snapshot))
+    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(source.path))
 
 
 def with_applied_log(plan: ClusterPlan, directory: str, tail: int) -> ClusterPlan:

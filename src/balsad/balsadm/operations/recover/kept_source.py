@@ -2,8 +2,8 @@
 
 the source                               is read from
 a snapshot, or salvaged data             its mark in the plan, and the new db
-a survivor, before `fetch-source`        its host, because its log may still grow
-a survivor, after `fetch-source`         the copy of its data dir beside the journal
+a survivor, before FETCH                 its host, because its log may still grow
+a survivor, after FETCH                  the copy of its data dir beside the journal
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.engine.steps import Operation
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.operations.recover.survivors import COPY, choose
 from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, supports_v2
@@ -49,7 +49,7 @@ class KeptSource:
         plan = self._plan
         if not plan.is_from_survivor:
             return examine_snapshot(plan.mark, hosts, positions)
-        if "fetch-source" in self._journal.done:
+        if RebuildStep.FETCH in self._journal.done:
             db = DataDir(self._journal.path(COPY)).db
             return with_samples(
                 KeptLog(self._copied_log()), hosts, positions, lambda sample: look_up_in_file(sample, db)
@@ -65,7 +65,7 @@ class KeptSource:
     def read_keys(self) -> KeySet:
         """Read all keys of the source."""
         plan = self._plan
-        source_has_old_data = plan.is_from_survivor and "place-all" not in self._journal.begun
+        source_has_old_data = plan.is_from_survivor and RebuildStep.PLACE not in self._journal.begun
         if source_has_old_data and not self.is_db_current():
             return read_source_keys(self._cluster, plan.host_of(plan.source))
         # The new db has a raised revision, which would make it seem ahead of every member.
@@ -79,10 +79,10 @@ class KeptSource:
         if not plan.is_from_survivor:
             return self._v2.losses(hosts, positions, read_kept(self._journal.directory), log=None)
 
-        if "make-all" in done:
+        if RebuildStep.MAKE in done:
             source, kept = self._copied_log(), read_kept(self._journal.directory)
             is_whole_tree = plan.keeps_v2
-        elif "fetch-source" in done:
+        elif RebuildStep.FETCH in done:
             source, kept = self._copied_log(), read_v2(self._journal.path(COPY))
             is_whole_tree = kept.is_complete
         else:
@@ -94,7 +94,7 @@ class KeptSource:
     def is_db_current(self) -> bool:
         """Whether the new db exists, and has everything that the surviving member has now."""
         plan = self._plan
-        if not plan.db_id or not os.path.exists(self._journal.path(NEW_DB)):
+        if not plan.has_new_db or not os.path.exists(self._journal.path(NEW_DB)):
             return False
         (log,) = read_positions([plan.host_of(plan.source)])
         copy = self._copied_log()
@@ -111,7 +111,7 @@ class KeptSource:
         return [log for log in logs if log.cluster_id == copy.cluster_id and KeptLog(copy).lacks(log)]
 
     def _expected_source(self, positions: Sequence[DataPosition]) -> DataPosition:
-        """Return the log that `fetch-source` would take if all members stopped now."""
+        """Return the log that FETCH would take if all members stopped now."""
         plan = self._plan
         if plan.is_fixed:
             return choose(positions, wanted=plan.source)

@@ -24,9 +24,9 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
+from balsad.balsadm.operations.recover.member_plan import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.operations.recover.member_selection import find_member, has_name_or_id, is_nameless_at
 from balsad.balsadm.operations.recover.partitions import can_test_connections, refuse_isolated
-from balsad.balsadm.operations.recover.replace_member import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir

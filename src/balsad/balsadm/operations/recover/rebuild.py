@@ -4,7 +4,8 @@
     hosts     all of them are stopped, except those of --gone
     source    `from_survivor`, `from_damaged_data` or `from_snapshot`
 
-The new data is made while planning, so that a source that does not restore is refused before any member stops.
+The caller passes one of these three methods to `plans`. The runner takes one plan before its prompt, and a second under
+the lock. The first verifies the source, so that one that does not restore is refused before any member stops.
 """
 
 from __future__ import annotations
@@ -13,10 +14,7 @@ import shutil
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
 
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.timelines.health import stored_revision
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
@@ -36,7 +34,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, make_data, with_applied_log
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.new_data import known_series
 from balsad.balsadm.operations.recover.outage_gate import (
     find_emptied_members,
@@ -45,17 +43,16 @@ from balsad.balsadm.operations.recover.outage_gate import (
     unasked_urls,
 )
 from balsad.balsadm.operations.recover.partitions import refuse_partitioned
-from balsad.balsadm.operations.recover.rebuild_hosts import HostFinder
+from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
-from balsad.balsadm.operations.recover.source_choice import SourceVerifier, VerifiedSource, report_logs
+from balsad.balsadm.operations.recover.source_choice import SourceVerifier, VerifiedSource
+from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import reached_revision, revisions_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, NoSurvivor, choose
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data, report_data_dir
-from balsad.balsadm.survey.table.actions import RestoreCopy
-from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.client.messages import Member
 
 
@@ -79,13 +76,13 @@ class RebuildPlanner:
     def __post_init__(self) -> None:
         self._action = self.request.action
         self._finder = HostFinder(session=self.session, output=self.output, cluster=self.cluster, request=self.request)
-        self._members: Membership | None = None
+        self._found: FoundMembers | None = None
 
-    def find_members(self, fallback: Membership | None = None) -> Membership:
-        """Return the members whose servers are stopped or gone. Only the first call detects them."""
-        if self._members is None:
-            self._members = self._finder.detect_members(fallback, self.access)
-        return self._members
+    def find_members(self, fallback: Membership | None = None) -> FoundMembers:
+        """Return the members on which the first plan rests. They are detected once."""
+        if self._found is None:
+            self._found = self._finder.detect_members(fallback, self.access)
+        return self._found
 
     def plans(self, choose_source: Callable[[], ClusterPlan]) -> Iterator[ClusterPlan]:
         """Yield a plan each time the runner asks. Only the first prepares the source, because that can take long."""
@@ -97,7 +94,7 @@ class RebuildPlanner:
     def _prepare(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
         plan = self.access.retry_with_files(choose_source)
         self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
-        is_majority_gone = len(plan.gone) >= quorum_of(len(self.find_members().members))
+        is_majority_gone = len(plan.gone) >= quorum_of(len(self.find_members().known.members))
         if is_majority_gone or self._finder.unlisted_majority(plan.hosts):
             self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
         versions = [plan.former_version, *known_series(plan.hosts), *self._running_series()]
@@ -105,7 +102,7 @@ class RebuildPlanner:
 
     def _running_series(self) -> list[str]:
         """Return the release series of the members that respond. During an upgrade, their data has an older one."""
-        if not self._finder.roster.responses:
+        if not self.find_members().roster.responses:  # a probe would only wait for its timeout
             return []
         try:
             members = self.cluster.probe_if_up()
@@ -118,100 +115,86 @@ class RebuildPlanner:
         if self._action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
             raise quorum_refusal(self.session)
         planned = self.find_members()
-        found = self._finder.detect_members(planned)
-        if (found.cluster_id, found.places) != (planned.cluster_id, planned.places):
+        fresh = self._finder.detect_members(fallback=planned.known)
+        if (fresh.known.cluster_id, fresh.known.places) != (planned.known.cluster_id, planned.known.places):
             raise Problem("plan-changed", code=REFUSED)
-        if self._action.needs_outage:  # refuses if they have accepted writes meanwhile
-            find_emptied_members(self.session, self.cluster, self._finder.roster.responses)
+        if self._action.needs_outage:
+            # Raises if members that had restarted empty have accepted writes meanwhile.
+            find_emptied_members(self.session, self.cluster, fresh.roster.responses)
+
         current = self._plan_hosts(planned)
         require_silent(self.cluster, current.gone)
-        return replace(prepared, hosts=current.hosts, relocation=current.relocation)
+        # After another rebuild during the prompt, the prepared db would use that cluster's revisions again.
+        if prepared.has_new_db and current.reached >= prepared.revision:
+            raise Problem("plan-changed", code=REFUSED)
+        reached = max(prepared.reached, current.reached)
+        return replace(prepared, hosts=current.hosts, relocation=current.relocation, gone=current.gone, reached=reached)
 
     # ---- from a surviving member
 
     def from_survivor(self) -> ClusterPlan:
-        """Plan a cluster with the data of the chosen member, or else of the one with the newest log."""
-        known, wanted = self.find_members(), self.request.source_member
-        self._refuse_needless_rebuild(known)
-        plan = self._plan_hosts(known)
+        """Plan a cluster with the data of the member in --from, or else of the one with the newest log."""
+        found, wanted = self.find_members(), self.request.source_member
+        known = found.known
+        self._ask_all_members(known)
+        self._refuse_expired_certificates(known)
+        plan = self._plan_hosts(found)
         if not wanted:
-            self._refuse_two_clusters(known)
+            self._refuse_two_clusters(found)
 
         logs = read_positions(plan.hosts, self.journal.directory, or_ask=self.cluster)
         try:
             best = choose(logs, wanted, self.session.recorded_id or known.cluster_id)
         except NoSurvivor:
             if len(known.members) == 1 and has_data(plan.hosts[0]):  # a sole member's damaged files are all there is
-                return self._salvaged(plan)
+                return self._with_salvaged_data(plan)
             raise
         source = SourceVerifier(self.cluster, self.journal, known, plan.hosts).first_intact(logs, best, wanted)
-        self._report_source(plan, source)
-        if not wanted and not self.request.names_members:
-            refuse_newer_elsewhere(source.log, plan.hosts, [*self.session.recorded, known])
+        if not wanted:
+            self._check_own_choice(source.log, plan, known)
+        SourceReport(self.session, self.output, self.request, self.is_start_enough).report(plan, source)
+        return self._with_survivor_data(plan, source)
+
+    def _check_own_choice(self, chosen: DataPosition, plan: ClusterPlan, known: Membership) -> None:
+        """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
+        self.session.check_cluster(f"{chosen.cluster_id:x}")
+        if not self.request.names_members:
+            refuse_newer_elsewhere(self.output, chosen, plan.hosts, [*self.session.recorded, known])
+
+    def _with_survivor_data(self, plan: ClusterPlan, source: VerifiedSource) -> ClusterPlan:
         # Its data may be copied again after the stop, which would destroy a file that only its process still has.
         require_intact_files(reinspect(plan.host_of(source.log.name)))
-
         plan = replace(
             plan,
             source=source.log.name,
-            is_fixed=bool(wanted),
+            is_fixed=bool(self.request.source_member),
             cluster_id=f"{source.log.cluster_id:x}",
             data_version=source.data_version,
         )
         if source.uncommitted is None:
             return plan  # its files are changing, so the steps copy them once it has stopped
         plan = with_applied_log(plan, self.journal.directory, source.uncommitted)
-        return self._make_data(plan, self.journal.path(SNAPSHOT), plan.source, is_salvaged=True)
+        return self._make_data(plan, SourceFile(self.journal.path(SNAPSHOT), plan.source, is_from_member=True))
 
-    def _refuse_two_clusters(self, known: Membership) -> None:
+    def _refuse_two_clusters(self, found: FoundMembers) -> None:
         """Leave the choice to the operator if the roster has as much evidence for another cluster."""
-        if rival_id := self._finder.roster.rival_id:
+        known = found.known
+        if rival_id := found.roster.rival_id:
             facts = {"found": known.cluster_id, "other": rival_id, "known": ", ".join(known.names)}
             retry = self.output.retry_command
             commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in known.names]
             raise Problem("two-clusters", code=REFUSED, **facts).suggest(*commands)
 
-    def _report_source(self, plan: ClusterPlan, source: VerifiedSource) -> None:
-        """Say whose data is kept. If the operator has named this repair, also mention better ones."""
-        # The diagnosis has described the members, but not the damage that only a full copy shows.
-        report_logs(self.output, source, shows_table=not self.request.is_diagnosed or bool(source.damage))
-        if not self.request.source_member:
-            self.session.check_cluster(f"{source.log.cluster_id:x}")
-        self.output.say("rebuild.kept", member=source.log.name)
-        if self._action.needs_outage:
-            self._mention_newer_backups(source.log)
-            if not self.request.is_diagnosed and not plan.relocation.changes:
-                self._mention_start(source)
-
-    def _mention_newer_backups(self, log: DataPosition) -> None:
-        if (
-            self.session.connection.cluster is None or not log.revision
-        ):  # no backups, or no db file to compare them with
-            return
-        try:
-            saved = stored_revision(BackupSettings(self.session, {}))
-        except Problem:  # `reached_revision` has already reported the unreadable target
-            return
-        if log.revision < saved:
-            remedy = RestoreCopy("latest", self._action.gone).line
-            self.output.find("backups-have-more", about=log.name, remedy=remedy, revision=log.revision, saved=saved)
-
-    def _mention_start(self, source: VerifiedSource) -> None:
-        names = [log.name for log in source.intact_logs]
-        # A survey takes seconds, which the usual outage, with one survivor of several, should not wait for.
-        is_only_survivor = len(names) == 1 and len(source.log.voters) > 1
-        if not is_only_survivor and self.is_start_enough():
-            self.output.say("quorum.startable", members=", ".join(names), command=self.output.advice(RECOVER))
-
     # ---- from other sources
 
     def from_damaged_data(self) -> ClusterPlan:
         """Plan a cluster with what can be salvaged of one member's files."""
-        known = self.find_members()
-        self._refuse_needless_rebuild(known)
-        return self._salvaged(self._plan_hosts(known))
+        found = self.find_members()
+        self._ask_all_members(found.known)
+        self._refuse_expired_certificates(found.known)
+        return self._with_salvaged_data(self._plan_hosts(found))
 
-    def _salvaged(self, plan: ClusterPlan) -> ClusterPlan:
+    def _with_salvaged_data(self, plan: ClusterPlan) -> ClusterPlan:
         wanted, names = self.request.source_member, [host.name for host in plan.hosts]
         if not wanted and len(names) > 1:
             raise Problem("salvage-which", code=USAGE, known=", ".join(names))
@@ -220,7 +203,8 @@ class RebuildPlanner:
         host = plan.host_of(wanted or names[0])
         files = fingerprint(host)  # before the copy, so that it never stands for later writes
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
-        plan = self._make_data(plan, path, host.name, is_partial=not is_complete, is_salvaged=True, salvaged_from=files)
+        source = SourceFile(path, host.name, is_from_member=True, is_partial=not is_complete, salvaged_from=files)
+        plan = self._make_data(plan, source)
         shutil.rmtree(self.journal.path(COPY))
         return plan
 
@@ -231,34 +215,37 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             plan = replace(plan, reached=max([plan.reached, *revisions_on_hosts(self.output, plan.hosts)]))
         self.output.say("rebuild.snapshot", backup=name)
-        plan = self._make_data(plan, path, name)
+        plan = self._make_data(plan, SourceFile(path, name))
         if plan.has_v2_keys:
             self.output.find("v2-left", about=name, path=name)
         return plan
 
     # ---- for every source
 
-    def _refuse_needless_rebuild(self, known: Membership) -> None:
-        """Refuse if members outside the endpoints have a quorum, or if an expired certificate explains the outage."""
+    def _ask_all_members(self, known: Membership) -> None:
+        """For a repair that needs an outage: add all members to the client's endpoints, and refuse if they serve."""
         urls = unasked_urls(self.cluster, known.members)
         if urls and self._action.needs_outage:
             self.cluster.follow([*self.cluster.client.endpoints, *urls])
             refuse_serving(self.session, self.cluster)
+
+    def _refuse_expired_certificates(self, known: Membership) -> None:
+        """An expired certificate would explain the outage, and would also stop the new cluster."""
         members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in known.members]
         self.check_certificates([MemberStatus(member) for member in members])
 
-    def _plan_hosts(self, known: Membership) -> ClusterPlan:
+    def _plan_hosts(self, found: FoundMembers) -> ClusterPlan:
         """Return a plan that has its members and hosts, but no source yet."""
-        request, stamp = self.request, self.journal.stamp
+        known, request, stamp = found.known, self.request, self.journal.stamp
         wanted = wanted_members(self.output, known, only=request.only, gone=self._action.gone)
         present = [member for member in known.members if member.name not in self._action.gone]
         if request.names_members:
-            find_host = partial(self._finder.find_host, everyone=present)
+            find_host = partial(self._finder.find_host, everyone=present, roster=found.roster)
             hosts, relocation = plan_relocation(
                 self.session, self.output, self.journal, request.ca_keys, present, wanted, find_host
             )
         else:
-            hosts, relocation = self._finder.find_hosts(present), Relocation()
+            hosts, relocation = self._finder.find_hosts(present, found.roster), Relocation()
 
         on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
         for host in hosts:
@@ -289,10 +276,10 @@ class RebuildPlanner:
             require_silent(self.cluster, unlisted)
         return tuple(dict.fromkeys([*gone, *unlisted]))
 
-    def _make_data(self, plan: ClusterPlan, path: str, name: str, **options: Any) -> ClusterPlan:
+    def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
         """Call `make_data` before any member has stopped. A failure is therefore a refusal."""
         try:
-            return make_data(replace(plan, stages_first=True), path, name, self.journal.directory, **options)
+            return make_data(replace(plan, stages_first=True), source, self.journal.directory)
         except Problem as problem:
             problem.code = REFUSED
             raise

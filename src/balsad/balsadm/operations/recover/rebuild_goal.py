@@ -74,7 +74,7 @@ def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: C
         raise Problem("goal-other-data", member=leader.name)
     followers = [cluster.caught_up(member.member.ID, member.name) for member in members if member.name != leader.name]
     digest = plan.source_digest
-    if plan.db_id and not digest:
+    if plan.has_new_db and not digest:
         try:
             if have_hash_of_file(cluster, [leader, *followers], path, plan.revision):
                 return

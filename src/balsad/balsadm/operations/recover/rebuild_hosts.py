@@ -7,9 +7,10 @@ must be reached, unless the operator has declared it lost with --gone.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import date
 from functools import cached_property
+from typing import NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
@@ -36,6 +37,13 @@ class HostSilent(Problem):
     """A host does not respond, and the operator has not declared it lost."""
 
 
+class FoundMembers(NamedTuple):
+    known: Membership
+    """The members whose servers are stopped or gone."""
+    roster: Roster
+    """The evidence for them. It is empty with --members."""
+
+
 @dataclass(kw_only=True)
 class HostFinder:
     """All methods raise Problem."""
@@ -44,46 +52,44 @@ class HostFinder:
     output: Output
     cluster: ClusterClient
     request: RebuildRequest
-    roster: Roster = field(default_factory=Roster)
-    """The evidence of the last `detect_members`. It stays empty with --members."""
 
     # ---- members
 
-    def detect_members(self, fallback: Membership | None, access: FileAccess | None = None) -> Membership:
+    def detect_members(self, fallback: Membership | None, access: FileAccess | None = None) -> FoundMembers:
         """Return --members; or else the roster, with the other servers that must stop; or else `fallback`.
 
         With `access`, the operator is asked whether the files of running pods may be opened as evidence.
         """
         if self.request.names_members:
-            return self.request.members
+            return FoundMembers(self.request.members, Roster())
         gone = self.request.action.gone
-        self.roster = take_roster(self.session, self.cluster, gone)
-        if self.roster.in_use and access is not None and access.open_unless_dry_run(self.roster.in_use):
-            self.roster = take_roster(self.session, self.cluster, gone)
+        roster = take_roster(self.session, self.cluster, gone)
+        if roster.in_use and access is not None and access.open_unless_dry_run(roster.in_use):
+            roster = take_roster(self.session, self.cluster, gone)
 
-        known = self.roster.membership if self.roster.membership.members else fallback
+        known = roster.membership if roster.membership.members else fallback
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
-        self._refuse_gone_that_responds(known)
-        if self.roster.unexamined:
-            _, first_failure = self.roster.unexamined[0]
-            raise self._host_refusal(first_failure, [member.name for member, _ in self.roster.unexamined])
+        self._refuse_gone_that_responds(known, roster)
+        if roster.unexamined:
+            _, first_failure = roster.unexamined[0]
+            raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
-        others = (*self._peers_of_source(), *self.roster.strays, *self.roster.declared_gone)
+        others = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
         added = {member.name: member for member in others if member.name not in known.names}
         members = sorted((*known.members, *added.values()), key=lambda member: member.name)
-        return with_defined_members(replace(known, members=tuple(members)))
+        return FoundMembers(with_defined_members(replace(known, members=tuple(members))), roster)
 
-    def _peers_of_source(self) -> list[KnownMember]:
+    def _peers_of_source(self, roster: Roster) -> list[KnownMember]:
         """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""
         source = self.request.source_member
-        for response in self.roster.responses:
+        for response in roster.responses:
             if source and _name_of_responder(response, response.members) == source:
                 return [member for member in response.members if member.name]
         return []
 
-    def _refuse_gone_that_responds(self, known: Membership) -> None:
-        for response in self.roster.responses:
+    def _refuse_gone_that_responds(self, known: Membership, roster: Roster) -> None:
+        for response in roster.responses:
             name = _name_of_responder(response, known.members)
             if response.cluster_id == known.cluster_id and name in self.request.action.gone:
                 raise Problem("gone-answers", code=REFUSED, name=name, endpoint=response.source).suggest(
@@ -117,12 +123,12 @@ class HostFinder:
 
     # ---- hosts
 
-    def find_hosts(self, members: Sequence[KnownMember]) -> list[MemberHost]:
+    def find_hosts(self, members: Sequence[KnownMember], roster: Roster) -> list[MemberHost]:
         """Return the host of each member. A refusal names all hosts that do not respond, not only the first."""
 
         def attempt(member: KnownMember) -> MemberHost | HostSilent:
             try:
-                return self.find_host(member, members)
+                return self.find_host(member, members, roster)
             except HostSilent as problem:
                 return problem
 
@@ -132,7 +138,7 @@ class HostFinder:
             raise self._host_refusal(silent[0], [str(problem.facts["member"]) for problem in silent])
         return [result for result in results if isinstance(result, MemberHost)]
 
-    def find_host(self, member: KnownMember, everyone: Sequence[KnownMember]) -> MemberHost:
+    def find_host(self, member: KnownMember, everyone: Sequence[KnownMember], roster: Roster) -> MemberHost:
         """Return the host of one member of `everyone`, if balsadm may replace its data."""
         member = replace(member, id=member.id or self.as_recorded(member).id)
         settings = self.session.connection.host_settings(member.name)
@@ -144,14 +150,14 @@ class HostFinder:
             )
         try:
             if installation.installer.owns_files:
-                self._refuse_distribution(everyone)
+                self._refuse_distribution(everyone, roster)
             return installation.require_control(Task.RESTORE)
         except HostUnreachable as problem:
             raise self._host_refusal(problem, [member.name]) from problem
 
-    def _refuse_distribution(self, members: Sequence[KnownMember]) -> None:
+    def _refuse_distribution(self, members: Sequence[KnownMember], roster: Roster) -> None:
         """Refuse the members of k3s or a similar product with that product's own procedure."""
-        response = newest(self.roster.responses, self.session.recorded_id)
+        response = newest(roster.responses, self.session.recorded_id)
         responding = None if response is None else _name_of_responder(response, members)
         refuse_distribution(
             on_all(members, lambda member: inspect_member(self.session, member)),

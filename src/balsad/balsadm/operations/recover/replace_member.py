@@ -6,34 +6,31 @@
 The data travels once, over the peer port, as for any member that joins. The other members have every write, so a
 backup comes first only if the plan cannot rule out a loss.
 
+With --print, the steps end after the empty log: the operator runs a script that does the rest on the host.
+
 A member that the cluster does not list joins as a learner, and is promoted once it has the data: a voter that does
 not respond yet would take the quorum from a cluster of one.
 """
 
 from __future__ import annotations
 
-import os
 import shlex
 from contextlib import AbstractContextManager, nullcontext, suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.backup.member_snapshot import save_snapshot
-from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine.data_gate import Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
-from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
-from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
@@ -41,96 +38,8 @@ from balsad.client.messages import Member
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 
 BACKUP: Final = "before.db"
-NOT_LISTED: Final = 0
-"""`MemberPlan.old_id` of a member that the cluster does not list, so that none is removed."""
 _NO_MEMBER: Final = 0
-_SEED: Final = "seed.db"
-"""The snapshot from which a journal with `db_id` and `has_own_seed` makes the new data."""
-
-
-def reinstall_commands(plan: MemberPlan) -> list[str]:
-    """Return the commands that reinstall the member with the others' program; none if its kind of host has none."""
-    host = plan.host
-    if supervisor_of(host).installer() is None:
-        return []
-    address = hostname_of(plan.peer_urls[0])
-    add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
-    return [command_line("balsadm", "member", "remove", plan.member), add] if plan.was_listed else [add]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MemberPlan:
-    """The member as it was, and its host: neither can be looked up once the old member is gone."""
-
-    member: str
-    old_id: int
-    """The ID that is removed, or NOT_LISTED."""
-    is_learner: bool
-    host: MemberHost
-    stamp: str
-    print: str = ""
-    """The directory of --print, which gets an archive and a script for the host; empty if balsadm changes the host."""
-    data_version: str = ""
-    """The cluster version once the old member has left."""
-    was_healthy: bool = False
-    upgraded_to: str = ""
-    """The version to which an upgrade has switched it, ahead of the others."""
-    new_id: int = 0
-    """The id of the new member, once it is added."""
-    db_id: str = ""
-    """Set in journals whose `make-data` builds on a snapshot: the ID of that file on the host."""
-    has_own_seed: bool = False
-    """Whether that snapshot is _SEED instead of BACKUP."""
-
-    @property
-    def was_listed(self) -> bool:
-        return self.old_id != NOT_LISTED
-
-    @property
-    def peer_urls(self) -> tuple[str, ...]:
-        return self.host.peer_urls
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class MemberGoal(Goal[MemberPlan]):
-    """The member has a new ID, the leader's keys and the cluster's release."""
-
-    member: str
-    """Its name or its old ID."""
-    peer_url: str = ""
-    script_dir: str = ""
-
-    def require(self, survey: FinalState, plan: MemberPlan | None) -> None:
-        assert plan is not None
-        name = self.member
-        for old in survey.baseline.members:
-            if self.member in (old.name, old.id):
-                name = old.name
-                _require_removed(survey, int(old.id, 16), plan.new_id)
-                break
-        if self.script_dir:
-            self._require_files(name)
-            return
-
-        member = survey.healthy(name)
-        if self.peer_url and self.peer_url not in member.member.peerURLs:
-            raise Problem("goal-other-address", member=name, address=self.peer_url)
-        if not supervisor_of(plan.host).runs_image:  # the image of a pod or container is the operator's choice
-            survey.require_established_release(member, plan.upgraded_to)
-        if member.role != "learner":  # etcd does not let a learner be asked for its hash
-            check_same_keys(survey.cluster, survey.cluster.caught_up(member.member.ID, name))
-
-    def _require_files(self, name: str) -> None:
-        for file in (script_name(name), archive_name(name)):
-            path = os.path.join(self.script_dir, file)
-            if not os.path.exists(path):
-                raise Problem("goal-file-missing", path=path)
-
-
-def _require_removed(survey: FinalState, old_id: int, new_id: int) -> None:
-    """Require that the old ID is no longer listed. A baseline that was taken on resuming may have the new one."""
-    if old_id != new_id and any(old_id == member.member.ID for member in survey.members):
-        raise Problem("goal-member-remains", member=f"{old_id:x}")
+_LEGACY_SEED: Final = "seed.db"
 
 
 class ReplaceMember(Operation[MemberPlan]):
@@ -146,29 +55,29 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def intent(self) -> Intent:
         plan = self.plan
-        is_promoted = not plan.was_listed and not plan.print
+        is_promoted = not plan.was_listed and not plan.script_dir
         is_learner = plan.is_learner and not is_promoted
         return Intent(
-            hosts=() if plan.print else (plan.host,),
+            hosts=() if plan.script_dir else (plan.host,),
             removed=(plan.old_id,),
             joined=(KnownMember(name=plan.member, peer_urls=plan.peer_urls, is_learner=is_learner),),
             data_version=plan.data_version,
-            is_manual=bool(plan.print),
+            is_manual=bool(plan.script_dir),
         )
 
     def implied_goal(self) -> MemberGoal:
         plan = self.plan
-        return MemberGoal(member=plan.member, script_dir=plan.print)
+        return MemberGoal(member=plan.member, script_dir=plan.script_dir)
 
     def displacement(self) -> Displacement | None:
         plan = self.plan
-        if plan.print or "place-data" in self.journal.done:
+        if plan.script_dir or "place-data" in self.journal.done:
             return None
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
     def running(self) -> AbstractContextManager[None]:
         """Lift the supervisor's start timeout, because a large transfer can exceed it."""
-        return nullcontext() if self.plan.print else supervisor_of(self.plan.host).unlimited_start()
+        return nullcontext() if self.plan.script_dir else supervisor_of(self.plan.host).unlimited_start()
 
     def assumptions(self) -> object:
         return self.plan.was_healthy
@@ -196,9 +105,11 @@ class ReplaceMember(Operation[MemberPlan]):
         back_up = Step("save-backup", self._back_up, {"path": backup}, saves=backup)
         exchange = Step("exchange" if plan.was_listed else "add-member", self._exchange, places)
         make = Step("make-data", self._make_data, places)
-        if plan.print:  # the operator stops and starts the member
+        if plan.script_dir:  # the operator stops and starts the member
             write = Step(
-                "print-data", lambda: host.write_files(self._archive, plan.print), places | {"path": plan.print}
+                "print-data",
+                lambda: host.write_files(self._archive, plan.script_dir),
+                places | {"path": plan.script_dir},
             )
             return [back_up, replace(exchange, disrupts=disruption), make, write]
 
@@ -214,9 +125,9 @@ class ReplaceMember(Operation[MemberPlan]):
     def outcome(self) -> Outcome:
         plan, host = self.plan, self._host
         done = Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
-        if plan.print:
+        if plan.script_dir:
             script = shlex.quote(script_name(plan.member))
-            done = Note("member.printed", {"name": plan.member, "path": plan.print, "script": script})
+            done = Note("member.printed", {"name": plan.member, "path": plan.script_dir, "script": script})
         return Outcome(
             result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
         )
@@ -281,23 +192,18 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _make_data(self) -> MemberPlan:
         """Write the archive of an empty data dir with the new member's ID."""
-        plan = self.plan
-        if plan.db_id:
-            staging.discard(plan.host, plan.stamp)
+        plan = self._discard_legacy_seed()
         # The recorded ID is preferred: if another member has failed since, there is no leader until this one starts.
         recorded_id = self.runtime.baseline.cluster_id
         cluster_id = int(recorded_id, 16) if recorded_id else self.cluster.leader().cluster_id
         write_empty_archive(self._archive, plan.new_id, cluster_id, plan.data_version)
-        return replace(plan, db_id="")
+        return plan
 
     def _place(self) -> None:
         """Move the old data aside, install the archive, and start the member."""
         displacement = self.displacement()
         assert displacement is not None
-        plan = self.plan
-        if plan.db_id and self._host.is_ready_for_staging():
-            snapshot = self.journal.path(_SEED if plan.has_own_seed else BACKUP)
-            staging.ensure_staged([plan.host], plan.stamp, snapshot, plan.db_id)
+        self._send_legacy_seed()
         self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
         supervisor_of(self.plan.host).start()
 
@@ -320,4 +226,19 @@ class ReplaceMember(Operation[MemberPlan]):
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
         self.cluster.clear_alarm("CORRUPT", _NO_MEMBER, self.plan.old_id)
-        self.journal.discard(_SEED, archive_name(self.plan.member))
+        self.journal.discard(_LEGACY_SEED, archive_name(self.plan.member))
+
+    # ---- only for the journals of earlier releases; see `MemberPlan.db_id`
+
+    def _send_legacy_seed(self) -> None:
+        """Send the snapshot to which an archive that was made before the interruption refers."""
+        plan = self.plan
+        if plan.db_id and self._host.is_ready_for_staging():
+            snapshot = self.journal.path(_LEGACY_SEED if plan.has_own_seed else BACKUP)
+            staging.ensure_staged([plan.host], plan.stamp, snapshot, plan.db_id)
+
+    def _discard_legacy_seed(self) -> MemberPlan:
+        """Remove that snapshot from the host, and return the plan without it."""
+        if self.plan.db_id:
+            staging.discard(self.plan.host, self.plan.stamp)
+        return replace(self.plan, db_id="")

@@ -1,7 +1,9 @@
 """Looks for newer data at the addresses that the members had before they were moved. Changes nothing.
 
-If an old host has returned and has run on, the newest data is not at the member's own place. balsadm does not guess
-which of the two is meant: it names both, and refuses.
+the former host                              the rebuild
+has a longer log of this cluster             is refused, and both places are named
+is up, and refuses the login                 is refused until the operator gets access, or names the source
+does not respond, or has damaged files       continues with a warning: most former hosts are gone for good
 """
 
 from __future__ import annotations
@@ -9,29 +11,49 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, former_addresses, newest
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 
 
-def refuse_newer_elsewhere(chosen: DataPosition, hosts: Sequence[MemberHost], known: Sequence[Membership]) -> None:
-    """Raise Problem if a former place of a member has a longer log than `chosen`, the best one on `hosts`.
+def refuse_newer_elsewhere(
+    output: Output, chosen: DataPosition, hosts: Sequence[MemberHost], known: Sequence[Membership]
+) -> None:
+    """Compare the former places of the members with `chosen`, the best log on `hosts`. Raises Problem.
 
     `known` are all member lists that the cluster has had.
     """
     current_places = {(host.ssh, host.data_dir) for host in hosts}
+    former_members = _former_members(known, f"{chosen.cluster_id:x}")
     former_hosts = []
-    for found in on_all(_former_members(known, f"{chosen.cluster_id:x}"), _find_data):
-        former_hosts += [host for host in found if (host.ssh, host.data_dir) not in current_places]
+    for member, found in zip(former_members, on_all(former_members, _find_data), strict=True):
+        if isinstance(found, HostUnreachable) and not found.may_be_lost:
+            refusal = found.as_refusal()
+            with_source = f"{output.retry_command} {command_line(f'--from={chosen.name}')}"
+            raise refusal.suggest(*refusal.next_commands, with_source)
+        if isinstance(found, Problem):
+            _warn_unread(output, member.name, member.peer_urls[0], output.text.reason(found.id, found.facts))
+        else:
+            former_hosts += [host for host in found if (host.ssh, host.data_dir) not in current_places]
 
     for former, log in zip(former_hosts, read_positions(former_hosts), strict=True):
-        if log.has_log and log.cluster_id == chosen.cluster_id and log.end > chosen.end:
+        has_files = bool(log.fingerprint)
+        if has_files and not log.has_log:
+            _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", log.reason)
+        elif log.cluster_id == chosen.cluster_id and log.end > chosen.end:
             current = next(host for host in hosts if host.name == chosen.name)
             facts = {"member": former.name, "place": former.place, "path": former.data_dir}
             facts |= {"other": current.name, "other_place": current.place, "other_path": current.data_dir}
             raise Problem("two-places", code=REFUSED, **facts)
+
+
+def _warn_unread(output: Output, name: str, place: str, reason: str) -> None:
+    output.find("former-place-unread", about=name, place=place, reason=reason.rstrip("."))
 
 
 def _former_members(known: Sequence[Membership], cluster_id: str) -> list[KnownMember]:
@@ -46,9 +68,10 @@ def _former_members(known: Sequence[Membership], cluster_id: str) -> list[KnownM
     return former
 
 
-def _find_data(former: KnownMember) -> list[MemberHost]:
-    """Return the data dirs at a former address. The cluster file's settings describe only the current host."""
+def _find_data(former: KnownMember) -> list[MemberHost] | Problem:
+    """Return the data dirs at a former address, or why they are unknown."""
     try:
+        # The cluster file's settings describe only the member's current host.
         return find_any_data(former.name, former.peer_urls, settings={})
-    except Problem:  # A former host is usually gone, which must not prevent the repair.
-        return []
+    except Problem as problem:
+        return problem

@@ -1,4 +1,4 @@
-"""Verifies and reports the survivor whose data a new cluster gets.
+"""Verifies the survivor whose data a new cluster gets.
 
 The best log can belong to a damaged db file. So the member's files are copied and restored on this machine. A copy of
 a running member's files may be inconsistent without any damage; a valid snapshot from its API then counts instead.
@@ -17,7 +17,6 @@ from typing import Final
 from balsad.balsadm.backup.member_snapshot import save_snapshot
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
-from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -26,8 +25,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.new_data import storage_version
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, db_of
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, db_of, is_damage
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.client.messages import Member
 from balsad.errors import RequestError
@@ -104,7 +102,7 @@ class SourceVerifier:
             uncommitted = db_of(copy, self.journal.path("work"), db)
         except Problem as problem:
             self._discard_copy()
-            if problem.id != "does-not-restore":
+            if not is_damage(problem):
                 raise
             raise _DamagedError(str(problem.facts["reason"]).replace(f"{copy}/", "")) from problem
 
@@ -137,23 +135,3 @@ class SourceVerifier:
             if log.is_reported:  # its files are unchecked, and may not outlast the stop
                 os.replace(path, self.journal.path(_BACKUP))
         return source
-
-
-def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:
-    """Add the end of each member's log to the JSON result, and optionally print them."""
-    output.result["survivors"] = [
-        {"name": log.name, "cluster_id": f"{log.cluster_id:x}", "term": log.term, "index": log.index}
-        for log in source.intact_logs
-    ]
-    if shows_table:
-        output.say("rebuild.survivors")
-        rows = [_table_row(output, log, source) for log in source.all_logs]
-        output.table(("member", "cluster", "log", "written", "state"), rows, header=True)
-
-
-def _table_row(output: Output, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:
-    if reason := source.damage.get(log.name, log.reason):
-        return log.name, "-", "-", "-", output.text("rebuild.unreadable", reason=reason)
-    written = format_local_time(log.written) if log.written else "-"
-    state = output.text("rebuild.taken") if log.name == source.log.name else ""
-    return log.name, f"{log.cluster_id:x}", f"{log.term}:{log.index}", written, state

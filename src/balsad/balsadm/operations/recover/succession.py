@@ -38,7 +38,7 @@ def reached_revision(
     session: ClusterSession, output: Output, cluster: ClusterClient | None, origin: RestoreOrigin
 ) -> int:
     """Return a lower bound of the old revision, from responding members, the backups and this machine's journals."""
-    revisions = list(_rebuilt_revisions(session.connection.title))
+    revisions = list(_rebuilt_revisions(output, session.connection.title))
     if cluster is not None:
         revisions += cluster.run(_live_revisions(cluster.client))
     for settings in _targets(session, origin):
@@ -112,9 +112,13 @@ async def _live_revisions(client: Client) -> list[int]:
     return [revision for revision in revisions if revision is not None]
 
 
-def _rebuilt_revisions(name: str) -> Iterator[int]:
+def _rebuilt_revisions(output: Output, name: str) -> Iterator[int]:
     """Yield the first revision of each cluster of this name that this machine has made data for."""
     for path in Path(state_dir(os.environ, "repairs")).glob(f"*/{FILE}"):
-        journal = Journal(str(path.parent)).read()
+        try:
+            journal = Journal(str(path.parent)).read()
+        except OSError as error:
+            output.note("rebuild.journal-unread", path=str(path), reason=error.strerror)
+            continue
         if journal.facts.get("cluster") == name and journal.facts.get("made_id"):
             yield int(journal.facts["revision"])

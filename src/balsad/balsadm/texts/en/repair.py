@@ -126,6 +126,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.unreadable": "cannot be read: {reason}",
     "quorum.startable": "A majority still has its logs: {members}. If these members are only stopped, no repair is needed. To start them: {command}",
     "rebuild.kept": "The whole log of {member} is kept, even entries not known to be committed.",
+    "finding.former-place-unread": "{place}, where {about} ran earlier, could not be read: {reason}. If it has newer writes, the new cluster lacks them.",
     "rebuild.reborn": "{name} restarted without its data: it has the same members, no keys, and a new ID, {id}.",
     "rebuild.snapshot": "All members get the keys, leases and users of {backup}. Their old data is moved aside.",
     "rebuild.stays-down": "{name} is unavailable until it restarts with {members}.",

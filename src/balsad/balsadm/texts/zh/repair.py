@@ -126,6 +126,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.unreadable": "无法读取：{reason}",
     "quorum.startable": "多数成员的日志仍在：{members}。如果它们只是停止了，则无需修复。启动命令：{command}",
     "rebuild.kept": "保留 {member} 的全部日志，包括尚未确认已提交的条目。",
+    "finding.former-place-unread": "无法读取 {about} 以前所在的 {place}：{reason}。如果那里有更新的写入，新集群将缺少这些写入。",
     "rebuild.reborn": "{name} 在没有数据的情况下重启过：成员相同，没有任何键，新的 ID 为 {id}。",
     "rebuild.snapshot": "所有成员都将使用 {backup} 中的键、租约和用户。旧数据会被移到一旁。",
     "rebuild.stays-down": "{name} 在以 {members} 重新启动之前不可用。",

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +20,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.history.verifier import compact_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.survivors import Survivor, choose, db_of, survey
 from balsad.balsadm.survey.member_files.positions import read_copy
@@ -175,7 +177,7 @@ def test_a_newer_wal_at_the_former_location_of_a_member_is_reported(tmp_path: Pa
     ]
 
     with running(tmp_path, "m1", urls["old"], places["old"]), pytest.raises(Problem) as caught:
-        refuse_newer_elsewhere(chosen, [host], known)
+        refuse_newer_elsewhere(Mock(), chosen, [host], known)
 
     for port in ports.values():
         port.release()
@@ -208,3 +210,21 @@ def test_without_a_readable_log_the_choice_of_a_repair_is_left_to_recover() -> N
 
     assert not caught.value.next_commands
     assert list(commands_in(f"problem.{caught.value.id}", caught.value.facts)) == ["balsadm recover"]
+
+
+def test_a_former_host_that_cannot_be_read_is_not_taken_to_be_empty(monkeypatch: pytest.MonkeyPatch) -> None:
+    failure, output = HostUnreachable("old", "m1", "no login"), Mock(retry_command="balsadm recover quorum")
+    monkeypatch.setattr("balsad.balsadm.operations.recover.search.find_any_data", Mock(side_effect=failure))
+    chosen = Survivor(name="m1", cluster_id=1)
+    known = [
+        Membership(cluster_id="1", index=index, members=(KnownMember(name="m1", peer_urls=(url,)),))
+        for index, url in ((3, "http://127.0.0.2:2380"), (9, "http://127.0.0.3:2380"))
+    ]
+
+    refuse_newer_elsewhere(output, chosen, [], known)
+    assert output.find.call_args.args == ("former-place-unread",)
+
+    failure.refused(Refusal("ssh old true"))
+    with pytest.raises(Problem, match="login-refused") as caught:
+        refuse_newer_elsewhere(output, chosen, [], known)
+    assert caught.value.next_commands == ("ssh old true", "balsadm recover quorum --from=m1")

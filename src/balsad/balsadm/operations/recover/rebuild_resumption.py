@@ -1,0 +1,73 @@
+"""Decides how an interrupted rebuild continues. Members may have run on their old data meanwhile, and accepted writes.
+
+    it was interrupted                       on resuming
+    before the members were stopped          STAGE checks the files that it has sent again
+    later, with a snapshot as the source     nothing is repeated; the data gate asks before more writes are lost
+    before any data was replaced             STOP to MAKE are repeated if a member runs, or has more than the copy
+    while data was being replaced            it is refused if a member with old data serves, or has more than the copy
+    after all data was replaced              nothing is repeated
+
+All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.base.journal import OutdatedError
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, StepState
+from balsad.balsadm.operations.engine.verification import require_silent
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
+from balsad.balsadm.operations.recover.kept_source import KeptSource
+from balsad.balsadm.operations.recover.survivors import choose
+from balsad.balsadm.survey.member_files.positions import DataPosition
+
+_NEWEST: Final = "newest_member"
+"""The journal fact with the member that has acknowledged writes after the source was copied."""
+
+
+def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
+    """Return the finished steps whose results are outdated, the last one first."""
+    plan, done = operation.plan, operation.journal.done
+    require_silent(operation.cluster, plan.gone)
+    if RebuildStep.STOP not in done:
+        return (RebuildStep.STAGE,) if RebuildStep.STAGE in done else ()
+    if not plan.is_from_survivor or RebuildStep.PLACE in done:
+        return ()
+
+    with_old_data = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
+    newer = KeptSource(operation).newer_logs(with_old_data) if RebuildStep.FETCH in done else []
+    if len(with_old_data) < len(plan.hosts):
+        _require_unused(operation, with_old_data, newer)
+        return ()
+    if newer or any(supervisor_of(host).pid() for host in with_old_data):
+        return (RebuildStep.MAKE, RebuildStep.APPLY, RebuildStep.FETCH, RebuildStep.STOP)
+    return ()
+
+
+def _require_unused(
+    operation: Operation[ClusterPlan], hosts: Sequence[MemberHost], newer: Sequence[DataPosition]
+) -> None:
+    """Refuse if the old data on these hosts serves, or has `newer` logs. Only a new rebuild can keep those writes."""
+    names = [host.name for host in hosts]
+    require_silent(operation.cluster, [member for member in operation.plan.known if member.name in names])
+    if newer:
+        operation.journal.write(RebuildStep.PLACE, StepState.BEGUN, **{_NEWEST: choose(newer).name})
+        raise OutdatedError("copy-outdated", members=", ".join(log.name for log in newer))
+
+
+def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
+    """Return the command for an abandoned rebuild. It names the source if data has been replaced.
+
+    The source may have the new cluster's ID by then, so that a member with an older log would be chosen.
+    """
+    plan, journal = operation.plan, operation.journal
+    chooses_source = plan.is_from_survivor and not plan.is_fixed
+    if chooses_source and RebuildStep.PLACE in journal.begun and COMMAND_LINE in journal.facts:
+        source = journal.facts.get(_NEWEST, plan.source)
+        return f"{operation.command_line} {command_line(f'--from={source}')}"
+    return operation.command_line

@@ -1,0 +1,79 @@
+"""What the plan of a rebuild says about the surviving member whose data it keeps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.timelines.health import stored_revision
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
+from balsad.balsadm.operations.recover.source_choice import VerifiedSource
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.table.actions import RestoreCopy
+from balsad.balsadm.survey.table.situation import RECOVER
+
+
+@dataclass(frozen=True, slots=True)
+class SourceReport:
+    session: ClusterSession
+    output: Output
+    request: RebuildRequest
+    is_start_enough: Callable[[], bool]
+
+    def report(self, plan: ClusterPlan, source: VerifiedSource) -> None:
+        """Say whose data is kept. If the operator has named this repair, also mention better ones."""
+        # The diagnosis has described the members, but not the damage that only a full copy shows.
+        report_logs(self.output, source, shows_table=not self.request.is_diagnosed or bool(source.damage))
+        self.output.say("rebuild.kept", member=source.log.name)
+        if self.request.action.needs_outage:
+            self._mention_newer_backups(source.log)
+            if not self.request.is_diagnosed and not plan.relocation.changes:
+                self._mention_start(source)
+
+    def _mention_newer_backups(self, log: DataPosition) -> None:
+        """Warn if the backups have a higher revision than the survivor."""
+        if (
+            self.session.connection.cluster is None or not log.revision
+        ):  # no backups, or no db file to compare them with
+            return
+        try:
+            saved = stored_revision(BackupSettings(self.session, {}))
+        except Problem:  # `reached_revision` has already reported the unreadable target
+            return
+        if log.revision < saved:
+            remedy = RestoreCopy("latest", self.request.action.gone).line
+            self.output.find("backups-have-more", about=log.name, remedy=remedy, revision=log.revision, saved=saved)
+
+    def _mention_start(self, source: VerifiedSource) -> None:
+        """Say if starting the stopped members would restore the quorum."""
+        names = [log.name for log in source.intact_logs]
+        # A survey takes seconds, which the usual outage, with one survivor of several, should not wait for.
+        is_only_survivor = len(names) == 1 and len(source.log.voters) > 1
+        if not is_only_survivor and self.is_start_enough():
+            self.output.say("quorum.startable", members=", ".join(names), command=self.output.advice(RECOVER))
+
+
+def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:
+    """Add the end of each member's log to the JSON result, and optionally print them."""
+    output.result["survivors"] = [
+        {"name": log.name, "cluster_id": f"{log.cluster_id:x}", "term": log.term, "index": log.index}
+        for log in source.intact_logs
+    ]
+    if shows_table:
+        output.say("rebuild.survivors")
+        rows = [_table_row(output, log, source) for log in source.all_logs]
+        output.table(("member", "cluster", "log", "written", "state"), rows, header=True)
+
+
+def _table_row(output: Output, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:
+    if reason := source.damage.get(log.name, log.reason):
+        return log.name, "-", "-", "-", output.text("rebuild.unreadable", reason=reason)
+    written = format_local_time(log.written) if log.written else "-"
+    state = output.text("rebuild.taken") if log.name == source.log.name else ""
+    return log.name, f"{log.cluster_id:x}", f"{log.term}:{log.index}", written, state
