@@ -15,7 +15,7 @@ import json
 import os
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, Self
@@ -218,14 +218,25 @@ def _parse_line(line: bytes) -> dict[str, Any] | None:
     return None
 
 
-def unfinished(repairs: str, cluster: str = "") -> list[Journal]:
-    """Repairs, of one cluster or all, that were begun and did not end, the oldest first."""
+def unfinished(repairs: str, cluster: str = "", *, on_error: Callable[[OSError], None] | None = None) -> list[Journal]:
+    """Repairs, of one cluster or all, that were begun and did not end, the oldest first.
+
+    An unreadable journal raises OSError, or is passed to `on_error` and skipped.
+    """
     journals = []
     for name in sorted(os.listdir(repairs)):
         journal = Journal(os.path.join(repairs, name))
-        if os.path.exists(journal.path(FILE)) and PLAN in journal.read().done and END not in journal.done:
-            if cluster in ("", journal.cluster):
-                journals.append(journal)
+        if not os.path.exists(journal.path(FILE)):
+            continue
+        try:
+            journal.read()
+        except OSError as error:
+            if on_error is None:
+                raise
+            on_error(error)
+            continue
+        if PLAN in journal.done and END not in journal.done and cluster in ("", journal.cluster):
+            journals.append(journal)
     return journals
 
 

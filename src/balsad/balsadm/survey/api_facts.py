@@ -7,9 +7,10 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from balsad.balsadm.base.journal import CHANGED_MEMBERS, unfinished
-from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.journal import CHANGED_MEMBERS, Journal, unfinished
+from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.state_dir import state_root
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
@@ -32,6 +33,7 @@ def initial_facts(sources: Sources) -> Facts:
     """Collect the facts that are known before any member is contacted."""
     connection, cluster = sources.session.connection, sources.session.connection.cluster
     obstacle = connection.detected.obstacle if connection.detected else None
+    repair, unread = find_open_repair(connection.title)
     return Facts(
         local_obstacle=sources.output.text(f"problem.{obstacle.id}", **obstacle.facts) if obstacle else "",
         now=time.time(),
@@ -40,19 +42,30 @@ def initial_facts(sources: Sources) -> Facts:
         host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
         endpoints=connection.endpoints,
         credentials=connection.etcdctl_credentials,
-        repair=find_open_repair(sources),
+        repair=repair,
+        unread=tuple(unread),
     )
 
 
-def find_open_repair(sources: Sources) -> OpenRepair | None:
-    """Find the cluster's unfinished operation in this machine's journals. It may explain other findings."""
+def find_open_repair(cluster: str) -> tuple[OpenRepair | None, list[Unread]]:
+    """Find the cluster's unfinished operation in this machine's journals. Also returns those that are unreadable."""
+    directory = os.path.join(state_root(os.environ), "repairs")
+    unread: list[Unread] = []
+
+    def record(error: OSError) -> None:
+        unread.append(Unread(source="journals", about=str(error.filename or directory), reason=reason(error)))
+
     try:
-        journals = unfinished(state_dir(os.environ, "repairs"), sources.session.connection.title)
-    except (OSError, Problem):
-        return None  # a user who cannot read the journals has started no repair
-    if not journals:
-        return None
-    journal = journals[-1]
+        journals = unfinished(directory, cluster, on_error=record)
+    except (FileNotFoundError, NotADirectoryError):  # no operation has run on this machine
+        return None, []
+    except OSError as error:
+        record(error)
+        return None, unread
+    return (_describe_repair(journals[-1]) if journals else None), unread
+
+
+def _describe_repair(journal: Journal) -> OpenRepair:
     names = journal.facts.get(CHANGED_MEMBERS)
     changed = frozenset(map(str, names)) if isinstance(names, list) else None
     return OpenRepair(
@@ -69,7 +82,12 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     # Where a member has both alarms, CORRUPT comes last and is kept.
     alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
     facts = replace(facts, state=health.state, alarms=alarms, members=_describe_members(session, members))
-    facts = replace(facts, missing_members=find_missing_members(session, members))
+    missing = find_missing_members(session, members)
+    if isinstance(missing, Unknown):
+        unread = Unread(source="removal", about=facts.title, reason=missing.reason)
+        facts = replace(facts, unread=(*facts.unread, unread))
+    else:
+        facts = replace(facts, missing_members=missing)
     facts = replace(facts, removed_here=_removed_local_member(session, facts))
 
     if facts.responding:

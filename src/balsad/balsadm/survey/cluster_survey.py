@@ -21,7 +21,7 @@ from balsad.balsadm.cluster.probing import LEARNER_REFUSAL
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
-from balsad.balsadm.survey.api_facts import facts_from_probes, find_open_repair
+from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.inputs import Depth as Depth
 from balsad.balsadm.survey.inputs import PlainSources as PlainSources
 from balsad.balsadm.survey.inputs import Sources as Sources
@@ -84,7 +84,7 @@ def survey_members(
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts, with_visits
 
     # Only a fault is worth asking for a password. A cluster of one or two may be what a fix by hand has left.
-    may_have_fault = not all_serve or len(members) <= 2 or find_open_repair(sources) is not None
+    may_have_fault = not all_serve or len(members) <= 2 or initial_facts(sources).repair is not None
     with visiting_hosts(depth, may_prompt=depth is Depth.REPAIR and may_have_fault) as renew_deadline:
         if failure is not None and _may_find_members_elsewhere(failure):
             members, failure = probe_known(session, find_members(sources, depth, skipped), failure)

@@ -48,12 +48,15 @@ def has_backups(sources: Sources) -> bool:
 
 
 class Depth(Enum):
-    """How far a survey goes. Each depth includes those above it."""
+    """Which hosts a survey reads. Each depth reads all that those above it do."""
 
     LOCAL = auto()
     """The members' API and this machine: for the guard, the web UI and `doctor --skip-hosts`."""
     FAILED_HOSTS = auto()
-    """Also the hosts of members that do not serve, over ssh: for `status`."""
+    """Also the hosts of members that do not serve, over ssh: for `status`.
+
+    To stay quick, it alone asks at the addresses of former members only if a single member is left.
+    """
     ALL_HOSTS = auto()
     """Also all other hosts, the members' files and the copies of the data: for `doctor`."""
     REPAIR = auto()

@@ -52,6 +52,11 @@ def test_members_that_force_new_cluster_has_removed_are_reported(cluster):
         assert (state, finding["severity"], finding["facts"]["members"]) == ("edge", "error", "m2, m3")
     assert finding["remedy"] == "balsadm recover"
 
+    settings = cluster.config.read_text()  # without metrics, a deliberate removal looks the same
+    cluster.config.write_text(settings.replace("m1 = { ", f'm1 = {{ metrics-url = "{cluster[1].client_url}", '))
+    assert status() == ("alone", [])
+    cluster.config.write_text(settings)
+
     date_record(cluster, "2999-01-01T00:00:00Z")  # as if the survivor had not been restarted since
     assert status() == ("alone", [])
 

@@ -14,7 +14,9 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.new_data import membership_in
+from balsad.balsadm.survey.member_files.stored_keys import read_member_keys, read_served_keys
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.db_file import open_view
@@ -77,6 +79,18 @@ def test_the_log_is_replayed_on_an_old_db(original: Path, data: Path) -> None:
     shutil.copyfile(original / "old.db", data / DB)
     result, keys = salvaged(data)
     assert (result.base, bool(result.loss), keys) == (BaseKind.DB, False, KEYS)
+
+
+@pytest.mark.long
+def test_writes_that_a_member_has_skipped_are_salvaged_but_not_served(original: Path, data: Path) -> None:
+    shutil.copyfile(original / "old.db", data / DB)
+    with closing(Backend.open(RealDisk(), str(data / DB))) as backend:
+        index, _ = schema.read_consistent_index(backend)
+        backend.put(schema.META, schema.CONSISTENT_INDEX, (index + 10).to_bytes(8, "big"))
+    write(data, [])
+    host = MemberHost(name="default", data_dir=str(data))
+
+    assert set(read_served_keys(host).entries) < set(read_member_keys(host).entries) == set(KEYS)
 
 
 def test_damage_that_the_db_covers_loses_nothing(original: Path, data: Path) -> None:

@@ -21,7 +21,7 @@ from balsad.balsadm.survey.table.actions import RecoverMember, Reset
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.texts import Texts
 from balsad.client.messages import Member
-from tests.kit.balsadm.surveys import RUNS, THREE, survey, with_last
+from tests.kit.balsadm.surveys import AHEAD, RUNS, THREE, survey, with_last
 
 DEFAULT_URL, FIRST_URL, THIRD_URL = "http://localhost:2380", "https://10.0.0.1:2380", "https://10.0.0.3:2380"
 ENDPOINT = "https://10.0.0.3:2379"
@@ -106,3 +106,9 @@ def test_doctor_begins_with_the_command_of_the_first_situation():
     findings = with_way_out_first(diagnose(facts, ["member-down"]), situations(facts)[0])
 
     assert [finding.about for finding in findings] == ["m5", "m4"]
+
+
+def test_a_member_on_which_the_quorum_depends_is_not_replaced_alone():
+    facts = survey("up", "up", "empty", rivals=AHEAD[:1])
+
+    assert situations(facts, Answers(source="m2"))[0].action == Reset("m2")

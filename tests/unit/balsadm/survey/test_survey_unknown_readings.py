@@ -1,19 +1,23 @@
 """Each example of a situation, with each of its readings failing in turn."""
 
+import os
 import re
 from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.doctor.checks import with_way_out_first
-from balsad.balsadm.survey.copies.model import Relation
+from balsad.balsadm.survey.api_facts import find_open_repair
+from balsad.balsadm.survey.copies.model import CopyKind, Relation
 from balsad.balsadm.survey.readings.cluster import Unread
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import SituationId
 from balsad.balsadm.texts import LANGUAGES, Texts
-from tests.kit.balsadm.surveys import EXAMPLES
+from tests.kit.balsadm.surveys import AHEAD, EXAMPLES, survey
+from tests.kit.balsadm.surveys import copy as copy_of
 
 TIMED_OUT, REFUSED = Unknown("timed out"), Unknown("permission denied", needs_login=True)
 CLOSED_HOST = HostEvidence(access=HostAccess.DENIED, host="host", command="ssh host true", is_refused=True)
@@ -73,3 +77,22 @@ def test_a_failed_reading_never_gives_a_clean_result_or_another_repair_that_disc
         for finding in with_way_out_first([], situation):
             assert finding.remedy == situation.command
             assert all(Texts(language).finding(finding.id, "", finding.facts) for language in LANGUAGES)
+
+
+def test_compared_keys_decide_if_a_compaction_has_made_a_hash_unreadable():
+    facts = survey("up", "up", "up", rivals=AHEAD[:1], copies=(copy_of(CopyKind.MEMBER, "m1", 110),))
+
+    assert situations(without_hashes(facts, ["m1"], Unknown("compacted")))[0].command == "balsadm recover --from m1"
+
+
+def test_an_unreadable_journal_is_named_and_hides_no_other(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
+    journal = Journal.prepare(os.environ, "prod")
+    journal.begin(cluster="prod")
+    journal.close()
+    broken = tmp_path / "repairs" / "other" / FILE
+    broken.mkdir(parents=True)
+
+    repair, (unread,) = find_open_repair("prod")
+
+    assert (repair.id, unread.about) == (journal.id, str(broken))

@@ -32,6 +32,7 @@ from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.members import rejoin_action
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 
+_MAY_HIDE_FAULTS: Final = ("hosts", "hashes", "journals", "removal")
 _NO_FAULT: Final = (SituationId.HEALTHY, SituationId.REPLACEMENT)
 
 
@@ -168,7 +169,7 @@ class _Terminal:
         else:
             self._say_diagnosis(report, SituationId.UNEXPLAINED if facts.has_errors else SituationId.HEALTHY)
         self.output.report(*report.findings)
-        say_unread(self.output, facts, [unread for unread in facts.unread if unread.source in ("hosts", "hashes")])
+        say_unread(self.output, facts, [unread for unread in facts.unread if unread.source in _MAY_HIDE_FAULTS])
         say_redundancy(self.context, report)
         show_copies(self.output, facts, ())
         if facts.missing_members is None:  # otherwise a finding says it

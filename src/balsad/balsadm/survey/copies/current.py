@@ -34,7 +34,7 @@ from balsad.balsadm.survey.member_files.sampled_writes import (
     look_up_on_host,
     read_surviving_puts,
 )
-from balsad.balsadm.survey.member_files.stored_keys import read_member_keys
+from balsad.balsadm.survey.member_files.stored_keys import read_served_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
@@ -218,7 +218,7 @@ def read_server_keys(search: CopySearch, endpoint: str, host: MemberHost | None,
     except (PermissionDeniedError, UserEmptyError):
         if host is None:
             raise
-        return read_member_keys(host)
+        return read_served_keys(host)
 
 
 def _choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:

@@ -9,7 +9,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
-from balsad.balsadm.history.salvage import Salvaged, salvage
+from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetched
@@ -45,7 +45,20 @@ def salvage_member_keys(host: MemberHost) -> SalvagedKeys:
 
 def read_member_keys(host: MemberHost) -> KeySet:
     """Like `salvage_member_keys`, but raises Problem if a write cannot be read."""
-    keys, result = salvage_member_keys(host)
+    return _require_complete(host, salvage_member_keys(host))
+
+
+def read_served_keys(host: MemberHost) -> KeySet:
+    """Read the keys that a running member returns to its clients."""
+    salvaged = salvage_member_keys(host)
+    if salvaged.result.base is not BaseKind.DB:
+        # The salvage has rebuilt the db file from the log. The member itself still serves that file.
+        return read_applied_keys(host)
+    return _require_complete(host, salvaged)
+
+
+def _require_complete(host: MemberHost, salvaged: SalvagedKeys) -> KeySet:
+    keys, result = salvaged
     if result.loss:
         reason = "; ".join(result.damage[:3]) or "log entries are missing"
         raise Problem("does-not-restore", code=REFUSED, member=host.name, reason=reason)

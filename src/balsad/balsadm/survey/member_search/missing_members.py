@@ -15,24 +15,32 @@ from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, membership_of
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.survey.readings.cluster import address
 from balsad.balsadm.survey.table.actions import RecoverMember
 
+# The `source` of a record is the name of the command that has written it. These are prefixes of such names.
 _REMOVING_COMMANDS: Final = ("member ", "recover ", "restore")
+_FILE_WRITING_COMMANDS: Final = ("cluster",)
+
 LOWERED_STATES: Final = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterState.SINGLE: ClusterState.AT_RISK}
 """What a cluster is called instead of healthy while members are missing."""
 
 
-def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus]) -> Finding | None:
-    """Compare a serving cluster with the endpoints and hosts of its cluster file."""
+def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus]) -> Finding | Unknown | None:
+    """Compare a serving cluster with the endpoints and hosts of its cluster file.
+
+    Returns Unknown if members were removed, and it cannot be read whether that was deliberate.
+    """
     config, current = session.connection.cluster, membership_of(members, "")
     if config is None or session.connection.statefulset is not None:
         return None
@@ -46,6 +54,8 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     if not extra_endpoints and not extra_names:
         return None
     removed = _removed_by_force(session, members, current)
+    if isinstance(removed, Unknown):
+        return removed
     if not removed and not _is_unrecorded_single(session.recorded, current):
         return None
 
@@ -72,7 +82,7 @@ def _name_missing(removed: Sequence[KnownMember], extra_names: list[str], extra_
 
 def _removed_by_force(
     session: ClusterSession, members: Sequence[MemberStatus], current: Membership
-) -> list[KnownMember]:
+) -> list[KnownMember] | Unknown:
     """List the members that the last removal took out and that have not returned, unless it was deliberate."""
     removal = _last_removal(session.recorded, current)
     if removal is None:
@@ -82,7 +92,12 @@ def _removed_by_force(
     if len(remaining_ids) != 1 or after.source.startswith(_REMOVING_COMMANDS):
         return []
     survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
-    if survivor is None or _is_known_to_run_since(session, survivor, before.at):
+    if survivor is None:
+        return []
+    was_restarted = _was_restarted(session, survivor, since=before.at)
+    if isinstance(was_restarted, Unknown):
+        return was_restarted
+    if not was_restarted:
         return []
 
     current_urls = {url for member in current.members for url in member.peer_urls}
@@ -107,20 +122,23 @@ def _ids_of(membership: Membership) -> set[str]:
     return {member.id for member in membership.members}
 
 
-def _is_known_to_run_since(session: ClusterSession, member: MemberStatus, time: str) -> bool:
-    """Whether the member's metrics show that it was started before this ISO time."""
+def _was_restarted(session: ClusterSession, member: MemberStatus, *, since: str) -> bool | Unknown:
+    """Read from the member's metrics whether it was started after this ISO time."""
+    connection = session.connection
     try:
-        metrics, _ = fetch_metrics(member.endpoint, page_tls(session.connection))
+        metrics, _ = fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))
         started_at = metrics.value("process_start_time_seconds")
-        return started_at is not None and started_at <= datetime.fromisoformat(time).timestamp()
-    except (OSError, HTTPException, ValueError):
-        return False
+        if started_at is None:
+            return Unknown("no process_start_time_seconds")
+        return started_at > datetime.fromisoformat(since).timestamp()
+    except (OSError, HTTPException, ValueError) as error:
+        return Unknown(why_unreachable(error))
 
 
 def _is_unrecorded_single(recorded: Sequence[Membership], current: Membership) -> bool:
     """Whether the cluster file was written by hand, and balsadm has never seen more than this one member."""
     for record in (*recorded, current):
-        if record.source.startswith("cluster"):  # `cluster add` or `cluster create` has written the file
+        if record.source.startswith(_FILE_WRITING_COMMANDS):
             return False
         if len(record.members) != 1 or record.cluster_id != current.cluster_id:
             return False

@@ -54,6 +54,7 @@ class _Merit(NamedTuple):
     """The criteria for the best copy, the most important first. A higher value is better."""
 
     is_unsettled: bool
+    """False if the operator has chosen against the copy, or it is outdated."""
     is_trusted: bool
     is_from_before_empty_start: bool
     """What clients have written to an emptied cluster does not outweigh the data that it has lost."""

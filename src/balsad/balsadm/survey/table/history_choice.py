@@ -6,8 +6,10 @@ Only the operator knows which history the applications need, so the rule has an 
     theirs could not be compared             a command that reads it
     this survey compares no keys             `balsadm recover`
     theirs is a file that can be merged      `restore COPY --merge`
-    theirs is one member, with fewer keys    `recover member`
+    theirs is one member, with fewer keys    `recover member`, unless it serves a second cluster
     otherwise                                `recover --from`, with the side that keeps more keys
+
+If the members are only stopped, and no file is better than their data, the rule waits until they have been started.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.readings.host import Rival
@@ -214,7 +217,8 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
 
     # An unrelated cluster may have taken over a member's address. However many keys it has, they are not ours.
     is_unrelated = not theirs.comparison.is_related and theirs.relation is Relation.DIVERGED
-    is_at_our_address = theirs.is_running and theirs.name in names_of(facts.members)
+    is_second_cluster = any(rival.name == theirs.name and not rival.is_member for rival in facts.rivals)
+    is_at_our_address = is_second_cluster and theirs.name in names_of(facts.members)
     is_recorded = bool(facts.recorded_id) and facts.recorded_id == ours.cluster_id
     if is_unrelated and is_at_our_address and (facts.has_quorum or is_recorded):
         return True
@@ -242,6 +246,11 @@ def _can_rejoin_one_by_one(facts: Facts) -> bool:
     """Whether the other servers can become members while the cluster keeps serving."""
     if not facts.has_quorum or facts.mislisted_members:
         return False
+    serving = [member for member in facts.voters if member.health.is_serving]
+    has_failed_voter = len(serving) < len(facts.voters)
+    if has_failed_voter and len(serving) <= quorum_of(len(facts.voters)):
+        if any(rival.is_member for rival in facts.rivals):
+            return False  # the quorum depends on a member that would be replaced
     unlisted = [rival for rival in facts.rivals if _rival_copy(facts, rival).kind is not CopyKind.MEMBER]
     if len(unlisted) == 1 and unlisted[0].is_empty:
         return bool(_rival_copy(facts, unlisted[0]).peer_url)

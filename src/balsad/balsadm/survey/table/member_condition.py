@@ -90,7 +90,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.MOVED
     if _runs_with_wrong_data(member, facts):
         return Condition.WITHOUT_DATA
-    if health in (Health.HEALTHY, Health.UNREACHABLE):
+    if health.is_serving:  # also one that takes part in the cluster, and that only this machine cannot reach
         return Condition.SERVING
     if health is Health.UNSTARTED:
         return Condition.UNSTARTED

@@ -53,7 +53,8 @@ def unread_hashes(case: Case) -> Iterator[Situation]:
     )
     if unknown.needs_login:
         yield replace(situation, command=recover_with("--user", "root"))
-    elif not case.answers.source:  # a damaged member may never return its hash, so the operator can decide instead
+    elif not case.answers.source and not _is_minority_compared(case):
+        # A hash may never become readable, as after a compaction. The operator or a comparison then decides instead.
         yield replace(situation, command=RECOVER, otherwise=recover_with("--from", "MEMBER", "--dry-run"))
 
 
@@ -62,6 +63,14 @@ def _is_difference_undecided(facts: Facts) -> bool:
     if facts.divergent:
         return not all(divergence.is_outvoted for divergence in facts.divergent.values())
     return any(rival.is_member for rival in facts.rivals)
+
+
+def _is_minority_compared(case: Case) -> bool:
+    """Whether fewer than a quorum of the members are ahead, and all their keys were compared with the others'."""
+    copies = [case.facts.copy_named(rival.name) for rival in case.facts.rivals if rival.is_member]
+    if not copies or len(copies) >= case.quorum:
+        return False
+    return all(copy is not None and copy.comparison is not None for copy in copies)
 
 
 def unexamined_majority(case: Case) -> Iterator[Situation]:

@@ -24,6 +24,8 @@ TEXTS: Final[dict[str, str]] = {
     "survey.no-answer": "The request to {endpoints} timed out.",
     "survey.no-login": "{user} cannot log in while {name} has no leader.",
     "doctor.incomplete": "{name}: checks passed: {count}; not checked, for lack of evidence: {unchecked}.",
+    "source.journals": "the unfinished operations",
+    "source.removal": "the reason for the removed members",
     "doctor.hashes-need-user": "To compare the members' data, pass --user root.",
     "recover.unverified": "{name} serves requests and shows no fault, but {members} could not be checked completely.",
     "finding.needs-operator.found": "The cluster needs attention.",

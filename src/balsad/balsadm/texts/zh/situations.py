@@ -24,6 +24,8 @@ TEXTS: Final[dict[str, str]] = {
     "survey.no-answer": "对 {endpoints} 的请求已超时。",
     "survey.no-login": "{name} 没有 leader 时，{user} 无法登录。",
     "doctor.incomplete": "{name}：通过的检查 {count} 项；因缺少依据而未检查 {unchecked} 项。",
+    "source.journals": "未完成的操作",
+    "source.removal": "成员移除原因",
     "doctor.hashes-need-user": "如需比较各成员的数据，请指定 --user root。",
     "recover.unverified": "{name} 正在提供服务，未发现故障，但无法完整检查 {members}。",
     "finding.needs-operator.found": "集群需要处理。",
