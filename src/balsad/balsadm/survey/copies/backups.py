@@ -1,4 +1,8 @@
-"""The newest timelines of the backup target, as copies of the data."""
+"""The newest timelines of the backup targets, as copies of the data.
+
+A *timeline* holds the backups and changes of one unbroken history; a restore or a loss of data begins the next one.
+Its *anchor* records its last events, so that it can be checked against the cluster without a download.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +51,7 @@ class BackupCopy:
 def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupCopy]:
     """Yield the cluster's newest timelines since balsadm's last rebuild, from all targets. Raises Problem.
 
-    Each has the relation that its target records: UNKNOWN after a break, and otherwise CONTAINED.
+    The relation of each is provisional: UNKNOWN if the next timeline began without its last writes, else CONTAINED.
     """
     targets = load_targets(settings, patient=False).readable
     for target in targets:
@@ -89,14 +93,14 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
         # The usual label is a number, which would select the first target's timeline.
         label = stored.timeline.id if others and target.settings.is_copy else stored.label
         is_latest = not successors and not is_behind
-        has_break = bool(successors) and _starts_without(successors[0], point.revision)
+        is_end_lost = bool(successors) and _starts_without(successors[0], point.revision)
         copy = DataCopy(
             kind=CopyKind.BACKUP,
             name="latest" if is_latest else f"timeline:{label}",
             revision=point.revision,
             mark=f"{stored.timeline.id}-{point.revision}",
             written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
-            relation=Relation.UNKNOWN if has_break else Relation.CONTAINED,
+            relation=Relation.UNKNOWN if is_end_lost else Relation.CONTAINED,
             path=archive.target.url,
             timeline=label,
         )
@@ -128,15 +132,16 @@ async def screen_timeline(client: Client | None, backup: BackupCopy, current: Da
     """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum."""
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
-    has_break = copy.relation is Relation.UNKNOWN
+    differs = Screening(position=position, sampled=Sampled(Match.DIFFERENT))
     if client is not None:
         difference = await compare_events(client, anchor, current.revision)
         if difference is None:
             return Screening(position=position, is_confirmed=True)
         is_ahead = anchor.index > current.index or anchor.term > current.term
         if is_ahead or difference.reason in DIVERGED:
-            has_break = True
-    return Screening(position=position, sampled=Sampled(Match.DIFFERENT if has_break else Match.UNKNOWN))
+            return differs
+    # The cluster has shown nothing, so the provisional relation from `stored_timelines` counts.
+    return differs if copy.relation is Relation.UNKNOWN else Screening(position=position)
 
 
 def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:

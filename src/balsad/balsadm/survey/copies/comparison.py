@@ -1,10 +1,9 @@
-"""`with_copies`: finds the copies of a cluster's data, screens each, and compares all keys of those that show a break.
+"""`with_copies`: finds the copies of a cluster's data, and determines which have writes that the cluster lacks.
 
-    the cluster                                       what is screened
-    has a quorum, and a failed member                 that member's files; all copies only if it has other writes
-    serves with all members, or has no quorum         also leads, old directories, snapshots and backups
+The files of failed members are always read. The search for former members, old directories, snapshots and backups is
+left out only in the usual outage: a quorum serves, a member has failed, and nothing suggests a second history.
 
-A file that cannot be screened is named, and skipped.
+A *rival* is a running server with another history than the cluster. A file that cannot be read is named, and skipped.
 """
 
 from __future__ import annotations
@@ -18,10 +17,12 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Sources
 from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.backups import stored_timelines
-from balsad.balsadm.survey.copies.comparer import Comparer, salvage_if_it_could_win
+from balsad.balsadm.survey.copies.comparer import Comparer
 from balsad.balsadm.survey.copies.current import Current
+from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
+from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import Facts
@@ -34,14 +35,13 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, 
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    has_failed_member = facts.has_quorum and len(search.case.having(Condition.SERVING)) < len(facts.members)
-    with ExitStack() as scratch:
-        # The usual outage, one failed member, is repaired without the delay of a search.
-        is_searched = not has_failed_member or bool(facts.rivals) or _has_stray_member(search)
-        if is_searched:
-            search.read_other_copies()
-        with visiting(DISK_WORK_S, uses_ssh=uses_ssh):  # a transfer takes longer than a survey may
-            copies = _relate_all(search, scratch) if is_searched else [read.copy for read in search.found]
+    if _is_usual_outage(search) and not _screen_failed_members(search):
+        copies = [read.copy for read in search.found]  # a search would only delay the repair
+    else:
+        search.read_other_copies()
+        # A transfer takes longer than a survey may.
+        with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):
+            copies = _relate_all(search, scratch)
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
     return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
 
@@ -68,11 +68,19 @@ def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, 
     return facts
 
 
-def _has_stray_member(search: CopySearch) -> bool:
-    """Whether the files of a failed member show a break."""
+def _is_usual_outage(search: CopySearch) -> bool:
+    """Whether a member has failed in a cluster that has a quorum and no rival."""
+    facts = search.facts
+    if not facts.has_quorum or facts.rivals:
+        return False
+    return len(search.case.having(Condition.SERVING)) < len(facts.members)
+
+
+def _screen_failed_members(search: CopySearch) -> bool:
+    """Record the failed members' discarded writes, and return whether one may have writes that the cluster lacks."""
     current = Current.find(search) if search.found else None
     _record_discarded(search, current)
-    return current is not None and any(Comparer(search, current).screen(read) for read in search.found)
+    return current is not None and any(Screener(search, current).find_suspicion(read) for read in search.found)
 
 
 def _relate_all(search: CopySearch, scratch: ExitStack) -> list[DataCopy]:
@@ -119,11 +127,14 @@ def _record_discarded(search: CopySearch, current: Current | None) -> None:
 
 
 def _unseen_after_restore(search: CopySearch, current: Current, copies: Sequence[DataCopy]) -> list[DataCopy]:
-    """Say if the data that a restore by hand has replaced was not found. Returns the places that may hide it."""
+    """Tell the operator if the data that a recent restore by hand has replaced was not found.
+
+    Each place whose search has hung may hide that data, and is returned as a copy of unknown content.
+    """
     data, text = current.data, search.sources.output.text
-    is_recent_restore = data.is_restored_by_hand and not has_old_data(data)
-    has_operator_chosen = bool(data.choices.marks)
-    if not search.facts.has_quorum or not is_recent_restore or has_operator_chosen:
+    if not search.facts.has_quorum or not data.is_restored_by_hand:
+        return []
+    if has_old_data(data) or data.choices.marks:  # it was long ago, or the operator has chosen this data since
         return []
     directories = [copy for copy in copies if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP)]
     if any(copy.is_missed or screen.predates(copy, data) for copy in directories):

@@ -1,6 +1,9 @@
 """`Current`: reads the data with which all copies are compared.
 
 That is the data of the serving members; without a quorum, the newest intact log; without any, the last written file.
+
+An *origin* says when and how a member got its data. The *choices* are the copies that the operator or a repair has
+given up for this data, and that are therefore not offered again.
 """
 
 from __future__ import annotations
@@ -22,7 +25,7 @@ from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
-from balsad.balsadm.survey.copies.choices import EXPORTED, read_choice
+from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -52,6 +55,7 @@ class Current:
         if isinstance(source, ReadCopy):
             copy, position = source.copy, source.position
         else:
+            # `settled` retries the requests, for example during an election.
             position = self._cluster.settled(lambda: self._ask_position(source))
             copy = DataCopy(kind=CopyKind.MEMBER, name=source.name, cluster_id=source.cluster_id, is_running=True)
             copy = replace(copy, revision=position.revision)
@@ -107,10 +111,7 @@ class Current:
         # A choice from before the members got their data was made for other data.
         local = read_choice(self.copy.cluster_id, revision)
         if local is not None and (oldest is None or oldest.created_at <= local.at):
-            if local.marks is not None:
-                choices = replace(choices, marks=choices.marks.union(local.marks))
-            elif local.until is not None:
-                choices = _decline_until(choices, local.until, CopyKind.SNAPSHOT, CopyKind.DIRECTORY, CopyKind.BACKUP)
+            choices = _with_local_choice(choices, local)
         if oldest is None:
             return choices
 
@@ -165,6 +166,7 @@ class Current:
 
     @cached_property
     def keys(self) -> KeySet | Unknown:
+        """All keys of the v3 API."""
         source, search = self.source, self.search
         if isinstance(source, ReadCopy):
             return search.or_unknown(lambda: reading.read_keys(source))
@@ -194,6 +196,15 @@ def _choices_on_hosts(origins: Sequence[DataOrigin], revision: int) -> Choices:
         if record.rebuilt_at is not None:
             rebuilds.append(record.rebuilt_at)
     return Choices(marks=frozenset(marks), rebuilt_at=max(rebuilds, default=None))
+
+
+def _with_local_choice(choices: Choices, local: LocalChoice) -> Choices:
+    """Add this machine's record, which lists the declined copies or else has the time of the newest one."""
+    if local.marks is not None:
+        return replace(choices, marks=choices.marks.union(local.marks))
+    if local.until is not None:
+        return _decline_until(choices, local.until, CopyKind.SNAPSHOT, CopyKind.DIRECTORY, CopyKind.BACKUP)
+    return choices
 
 
 def _decline_until(choices: Choices, time: float, *kinds: CopyKind) -> Choices:

@@ -39,7 +39,7 @@ class Relation(Enum):
     DIVERGED = auto()
     """Each has something that the other lacks."""
     UNKNOWN = auto()
-    """It shows a sign of a break, and is settled or could not be compared."""
+    """It may have writes that the current data lacks, but was not compared: see `is_settled` and `unknown`."""
     PREDECESSOR = auto()
     """The cluster has started again from nothing since this copy was written."""
     SUCCESSOR = auto()
@@ -64,8 +64,9 @@ class DataCopy:
     # ---- the result of the comparison
     relation: Relation = Relation.CONTAINED
     comparison: Comparison | None = None
-    """The current data is `ours` in it. None without a sign of a break, or if `unknown` says why."""
+    """The current data is `ours` in it. None if no comparison was needed, or if it has failed."""
     unknown: Unknown | None = None
+    """Why the comparison has failed."""
     continued_by: str = ""
     """The later copy of its history, whose relation and comparison these are."""
     is_settled: bool = False
@@ -123,6 +124,7 @@ class Choices:
     """The copies that were given up for the current data."""
 
     marks: frozenset[str] = frozenset()
+    """The `DataCopy.mark` of each copy that was declined or merged."""
     rebuilt_at: int | None = None
     """The revision at which balsadm has rebuilt the cluster. That gave up all copies below it."""
     until: Mapping[CopyKind, float] = field(default_factory=dict)
@@ -140,6 +142,7 @@ class CurrentData:
     """The origin of the member that has had its data longest. None if no host was read."""
     choices: Choices = field(default_factory=Choices)
     needs_new_cluster: bool = False
+    """Whether the members cannot regain a quorum, so that the cluster must be rebuilt from one copy."""
     is_member: bool = True
     """False for a file that takes the place of the members' lost data."""
 

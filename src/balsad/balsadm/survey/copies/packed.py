@@ -1,4 +1,4 @@
-"""Compressed snapshots. One cannot be screened without a transfer, so the cluster must give a reason to open it."""
+"""Decides which compressed snapshots are opened. Each costs a whole transfer, so only a few likely ones are."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_outdated
 
 _OPENED_MAX: Final = 3
-_SCREEN_BYTES: Final = 256 << 10
-"""About as much as the screen of a plain file transfers."""
+_CHEAP_BYTES: Final = 256 << 10
+"""About as much as is read of each uncompressed snapshot anyway."""
 
 
 class _Archive(NamedTuple):
     host: MemberHost
     file: StoredFile
-    is_settled: bool
+    was_declined: bool
 
 
 def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitStack) -> None:
@@ -29,15 +29,15 @@ def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitSt
     db_bytes = max((member.size for member in search.facts.responding), default=None)
     wanted = []
     for host, file in search.packed:
-        is_settled = current is not None and is_declined(_unopened(file), current)
+        was_declined = current is not None and is_declined(_unopened(file), current)
         if is_worth_opening(file, current, db_bytes):
-            wanted.append(_Archive(host, file, is_settled))
+            wanted.append(_Archive(host, file, was_declined))
     wanted.sort(key=lambda archive: _priority(archive.file, current), reverse=True)
 
-    # A settled archive keeps its place. Otherwise, each choice would bring up the next older ones.
-    for place, (host, file, is_settled) in enumerate(wanted):
+    # A declined archive keeps its place. Otherwise, each choice would bring up the next older ones.
+    for place, (host, file, was_declined) in enumerate(wanted):
         name = reading.name_of_path(host, file.path)
-        if is_settled:
+        if was_declined:
             continue
         if place < _OPENED_MAX:
             with search.skipping(name):
@@ -60,9 +60,12 @@ def is_worth_opening(file: StoredFile, current: CurrentData | None, db_bytes: in
         return not is_rebuilt_by_balsadm and not is_outdated(copy, current)
     if has_old_data(current):
         return False  # a routine snapshot of an established cluster
-    # It may be of earlier data, and have been copied here since. A cluster's own is smaller than its database.
-    is_too_large = db_bytes is not None and file.size_bytes > db_bytes
-    return current.is_restored_by_hand or is_too_large or file.size_bytes <= _SCREEN_BYTES
+    # The file is newer than the cluster's data, but it may hold earlier data and have been copied here since.
+    if current.is_restored_by_hand:
+        return True
+    if db_bytes is not None and file.size_bytes > db_bytes:
+        return True  # it is too large to be a snapshot of the present data
+    return file.size_bytes <= _CHEAP_BYTES
 
 
 def _priority(file: StoredFile, current: CurrentData | None) -> tuple[bool, bool, float]:

@@ -1,4 +1,11 @@
-"""Reads copies on their hosts: a few pages of each db file first, and a log or all keys only on request."""
+"""Reads copies on their hosts, in three steps. Each costs more than the last, and most copies need only the first.
+
+    of_server, of_file, of_packed       a `ReadCopy`: the revision, the members, and a sample of the db file's writes
+    with_log                            adds the log of an old directory
+    read_keys, read_v2_keys, salvaged   all keys
+
+A *bump* is the amount by which a restore has raised the revision without any write.
+"""
 
 from __future__ import annotations
 
@@ -133,6 +140,7 @@ def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: Exit
 
 
 def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPosition) -> DataCopy:
+    """Build the `DataCopy` of the files at `path`. Only a snapshot is intact without a log."""
     lacks_log = kind is not CopyKind.SNAPSHOT and (not position.has_log or position.is_log_truncated)
     return DataCopy(
         kind=kind,
@@ -159,7 +167,7 @@ def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
 
 
 def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
-    """Select the snapshots to screen: the newest, the last ones before the member's data, and the largest.
+    """Select the snapshots to read: the newest, the last ones before the member's data, and the largest.
 
     The newest are not enough, because a cron job also saves an emptied cluster.
     """

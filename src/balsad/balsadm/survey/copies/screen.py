@@ -1,22 +1,27 @@
-"""The screen: whether anything suggests that the current data has not continued a copy. Pure functions.
+"""The screen: decides from cheap evidence whether all keys of a copy must be compared. Pure functions.
 
-A sign of a break causes a comparison of all keys, and never decides one. Without a sign, no copy is transferred.
+Normally, the current data has *continued* a copy: it is a later state of the same history. A restore, a rollback or a
+start without data *breaks* that line, and may lose the copy's writes. A `Sign` of a break only causes the comparison,
+and relations.py decides the result. screener.py reads the evidence.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 
-from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, have_one_revision_count
 from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
 
 
 class Sign(Enum):
+    """A reason to suspect a break, the strongest first."""
+
     AHEAD = auto()
     """The copy has a revision, a committed entry or a term that the current data has not reached."""
     OTHER_WRITE = auto()
@@ -44,12 +49,17 @@ class Screening:
     has_unconfirmed_v2: bool = False
     """Whether it may have v2 keys, and the current log does not show its last request. No sample covers them."""
 
+    @property
+    def is_cleared(self) -> bool:
+        """Whether the current data is seen to have the copy's last write, in both APIs."""
+        return self.is_confirmed and not self.has_unconfirmed_v2
+
 
 def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
     """Return the strongest reason to compare a copy; None if there is none."""
     if sign := find_contradiction(screening, current.position):
         return sign
-    if screening.is_confirmed and not screening.has_unconfirmed_v2:  # the other signs are circumstantial
+    if screening.is_cleared:  # the other signs are circumstantial
         return None
     if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
         return Sign.LEFT
@@ -72,6 +82,18 @@ def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None
     if screening.sampled.match is Match.DIFFERENT or screening.has_other_entries:
         return Sign.OTHER_WRITE
     return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
+
+
+def have_peers_started_empty(screening: Screening, members: Sequence[MemberFacts]) -> bool:
+    """Whether the copy's member has served, but the member list says that it has never started.
+
+    The other members have then lost their data, and have formed a new cluster with the same IDs.
+    """
+    position = screening.position
+    if not position.has_applied_writes or screening.sampled.match is Match.SAME:
+        return False
+    unstarted = (member for member in members if member.health is Health.UNSTARTED)
+    return any(member.id == f"{position.member_id:x}" and member.host.has_served for member in unstarted)
 
 
 def may_be_earlier_state(screening: Screening, later: DataPosition) -> bool:
@@ -108,6 +130,32 @@ def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:
 
 
 # ---- logs
+
+
+def with_log_evidence(
+    screening: Screening, kind: CopyKind, current: DataPosition, found_logs: Sequence[DataPosition]
+) -> Screening:
+    """Look up in the `current` log those writes of a copy that its sample has not confirmed."""
+    position, sampled = screening.position, screening.sampled
+    if has_last_request(current, position):
+        screening = replace(screening, has_unconfirmed_v2=False)
+    if screening.is_confirmed:
+        return screening
+
+    shares_log = not position.is_log_truncated and compare_logs(current, position) is Match.SAME
+    if shares_log and kind is CopyKind.MEMBER and sampled.match is Match.DIFFERENT:
+        # The same requests with another result are corruption, not a break. The members' hashes show that.
+        screening = replace(screening, sampled=Sampled(Match.SAME))
+
+    unconfirmed = unapplied_writes(position, [current, *found_logs])
+    if not sampled.has_last_write:
+        unconfirmed += writes_after_fork(current, position)
+    has_same_beginning = shares_log or sampled.has_last_write
+    return replace(
+        screening,
+        has_other_entries=lacks_entries(current, position, unconfirmed),
+        is_confirmed=has_same_beginning and has_entries(current, position, unconfirmed),
+    )
 
 
 def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:

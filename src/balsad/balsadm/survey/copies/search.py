@@ -1,4 +1,9 @@
-"""`CopySearch`: finds the copies of a cluster's data on its hosts, and reads a few pages of each."""
+"""`CopySearch`: finds the copies of a cluster's data on its hosts, and reads a few pages of each.
+
+The caller runs `read_failed_members`, and then, for a full search, `read_other_copies`. That also follows the *leads*:
+servers that settings or files still name, but that the member list lacks. It adds those to `facts`, so the caller
+must continue with the search's `facts` instead of its own.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +26,7 @@ from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable,
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.leads import follow_leads, former_members, initial_members, peer_addresses
-from balsad.balsadm.survey.copies.model import CopyKind
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -84,6 +89,7 @@ class CopySearch:
             self.skip(name, self.sources.output.text.reason(problem.id, problem.facts))
 
     def skip(self, name: str, reason: str) -> None:
+        """Record for the report that a copy or a place was left out."""
         self.unread.append(Unread(source="copies", about=name, reason=reason.rstrip("."), is_fault=False))
 
     def or_unknown(self, read: Callable[[], T]) -> T | Unknown:
@@ -147,8 +153,8 @@ class CopySearch:
         on_all(self._unread_candidates(), self.read_member)
         self._report_other_data_dirs()
         listed = list(self.hosts.values())
-        on_all(listed, self._list)
-        unlisted = self._read_leads()
+        on_all(listed, self._list)  # fills `listings`, which give further leads
+        unlisted = self._read_leads()  # extends `peers`, by which the files are then recognized
         on_all(unlisted, self._list)
         on_all(self._select_files([*listed, *unlisted]), self._read_files)
 
@@ -200,6 +206,7 @@ class CopySearch:
         return [list(files.values()) for files in by_machine.values()]
 
     def _read_files(self, files: Sequence[_FoundFile]) -> None:
+        """Add the files of one machine to `found`, and the compressed ones to `packed`."""
         for kind, host, file in files:
             name = reading.name_of_path(host, file.path)
             if file.is_packed:
@@ -284,15 +291,19 @@ class CopySearch:
                     self.skip(label, self.sources.output.text("copy.foreign"))
                 return None
             read = reading.of_server(CopyKind.UNLISTED, host, position)
-            is_replaced = host.name in names_of(self.facts.members)
-            if is_replaced:  # its name selects the new member, so only its path can select this data
-                copy = replace(read.copy, kind=CopyKind.DIRECTORY, name=reading.name_of_path(host, read.copy.path))
-            else:
-                copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)
-            if read.has_writes:
-                self.found.append(replace(read, copy=copy))
-            return None if is_replaced else lead
+            if host.name in names_of(self.facts.members):
+                # A new member has taken over its name. It cannot rejoin, and only its path can select its data.
+                path_name = reading.name_of_path(host, read.copy.path)
+                self._add_if_written(read, replace(read.copy, kind=CopyKind.DIRECTORY, name=path_name))
+                return None
+            is_running = lead.running is not None
+            self._add_if_written(read, replace(read.copy, peer_url=host.peer_urls[0], is_running=is_running))
+            return lead
         return None
+
+    def _add_if_written(self, read: ReadCopy, copy: DataCopy) -> None:
+        if read.has_writes:
+            self.found.append(replace(read, copy=copy))
 
     def _is_of_this_cluster(self, lead: Installation, position: DataPosition) -> bool:
         """Whether a server names one of our peers, or has our cluster ID. Its address may have been reused."""

@@ -1,8 +1,8 @@
 """Ranks the known messages of a log, so that the cause of the present failure comes first.
 
 Current messages precede past ones. A message is past if the member has started serving since it was last logged, or if
-it was last logged an hour before the end of the log. Each of the two groups is ordered by `_Rank`. Of two messages
-with the same rank, the more recent comes first.
+it was last logged an hour before the end of the log and is neither an exit nor an alarm. Each of the two groups is
+ordered by `_Rank`. Of two messages with the same rank, the more recent comes first.
 """
 
 from __future__ import annotations
@@ -162,7 +162,9 @@ def _collect_messages(text: str) -> list[LoggedMessage]:
             if entry is None:
                 entry = entries[message.id] = LoggedMessage(message, line, _parse_time(line), is_exit=is_exit)
                 entry.is_past = has_served_since or _has_aged(entry, log_end)
-            elif is_exit and entry.is_past == has_served_since:  # an exit of an earlier run does not explain this one
+            elif is_exit and entry.is_past == has_served_since:
+                # An earlier, fatal occurrence counts if both are current or both are past. So an exit from before
+                # the member last served never explains its present failure.
                 entry.is_exit = True
             entry.count += 1
         if _SERVING in line:

@@ -72,7 +72,7 @@ class MemberDiagnosis:
 def say_diagnoses(output: Output, diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool) -> None:
     """Print the diagnoses, grouped by cause. Each cause is explained once, after its last member.
 
-    `has_way_out`: the caller prints the command of a situation, so a message must not advise another repair.
+    `has_way_out`: the caller prints a repair command itself, so an explanation must not advise another one.
     """
     ordered = sorted(diagnoses, key=lambda diagnosis: diagnosis.message_id)
     last_by_cause = {diagnosis.message_id: diagnosis for diagnosis in ordered}

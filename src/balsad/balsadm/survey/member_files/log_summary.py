@@ -61,7 +61,7 @@ class LogSummary:
 
         snapshots = valid_snapshot_entries(disk, wal_dir)
         self.start = snapshots[-1] if snapshots else WalSnapshot()
-        replay = read_log(disk, wal_dir, self.start, self._record)
+        replay = read_log(disk, wal_dir, self.start, self._record)  # `_record` fills the fields above
         self.entries = replay.entries
         self.commit = replay.hard_state.commit
         self.member_id, self.cluster_id = decode_metadata(replay.metadata)
@@ -83,6 +83,7 @@ class LogSummary:
     def _forget_replaced(self, entry: Entry) -> None:
         """Drop the earlier entries from this entry's index on. A WAL is append-only, so it still has their records."""
         # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
+        # A member without peers has no other leader, so only that flag can have replaced its entries.
         is_forced = entry.type != EntryType.NORMAL or self._was_always_alone
         for index in range(entry.index, self._last_index + 1):
             if is_forced and index in self.writes:

@@ -1,7 +1,7 @@
 """The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
 
-The member may be running or stopped. Nothing is changed. The roster, the data gate and the choice of a survivor all
-read files through this module. Where a running member's files are in use, a plan uses what its API reports instead.
+The member may be running or stopped. Nothing is changed. Damage is no error: it becomes the position's `reason` or
+`db_reason`. Where a running member's files are in use, a plan uses what its API reports instead.
 """
 
 from __future__ import annotations
@@ -38,7 +38,8 @@ from balsad.server.storage import DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
 
 UNKNOWN_WRITE: Final = (0, 0)
-_read_positions: Final[dict[tuple[str, str, str], DataPosition]] = {}
+"""In place of the term and index of the last write, if the log was not read. Journals store it."""
+_position_cache: Final[dict[tuple[str, str, str], DataPosition]] = {}
 """By host, data dir and fingerprint: a log is transferred again only if its files have changed."""
 
 
@@ -84,7 +85,9 @@ class DataPosition:
     db_index: int = 0
     """The index of the last entry that its db file has applied."""
     state: StateMark = field(default_factory=StateMark)
+    """Digests of its users, roles and leases."""
     compacted: int = 0
+    """The revision of its last compaction."""
     members: tuple[KnownMember, ...] = ()
     """A member that had not yet published its name has none."""
     removed: frozenset[str] = frozenset()
@@ -248,8 +251,8 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
     """Read one member's files, unless they are unchanged since the last time. Damage becomes a reason."""
     fingerprint = placement.fingerprint(host)
     key = (host.ssh, host.data_dir, fingerprint)
-    if fingerprint and key in _read_positions:
-        return replace(_read_positions[key], name=host.name)
+    if fingerprint and key in _position_cache:
+        return replace(_position_cache[key], name=host.name)
     try:
         db = read_db(host, _read_db_state) or _DbState()
     except (HostUnreachable, FilesInUse):
@@ -258,7 +261,7 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
         db = _DbState(reason=str(problem.facts.get("reason", problem.id)))
     position = replace(_with_log(host, db, directory), fingerprint=fingerprint)
     if position.has_log and not position.db_reason:
-        _read_positions[key] = position
+        _position_cache[key] = position
     return position
 
 
@@ -268,14 +271,14 @@ def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPositi
     if not wal_dir:
         return replace(db.position(host.name), reason="it has no log")
     with scratch_dir(os.environ, "restores") as scratch:
-        return _with_log(replace(host, wal_dir=wal_dir), db, scratch, is_found=True)
+        return _with_log(replace(host, wal_dir=wal_dir), db, scratch, is_untrusted=True)
 
 
-def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_found: bool = False) -> DataPosition:
-    """Transfer the log, and combine it with the db file. `is_found` is for untrusted files that a search has found."""
+def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_untrusted: bool = False) -> DataPosition:
+    """Transfer the log, and combine it with the db file. `is_untrusted` is for files that a search has found."""
     with tempfile.TemporaryDirectory(dir=directory) as copy:
         try:
-            if is_found:
+            if is_untrusted:
                 fetch_log(host.ssh, host.wal_dir, copy)
             else:
                 HostWork(host, "").fetch("wal", copy)

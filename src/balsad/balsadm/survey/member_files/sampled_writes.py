@@ -1,4 +1,7 @@
-"""The screen of a db file: whether other data has its oldest and newest writes. It reads only a few pages.
+"""A cheap test of whether two copies of the data have one history. It reads only a few pages of each.
+
+`read_sample` takes the oldest and newest writes of one db file, and the `look_up_*` functions search the other data
+for them. A db file stores each write as a *row* of the bucket `key`, under its revision.
 
     the other data                                                          one sampled put
     has a write at that revision                                            SAME if it is equal, else DIFFERENT
@@ -75,7 +78,7 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
 def sample_of(view: View) -> Sample:
     """Sample an open db file. Raises ValueError, StorageError."""
     last, revision = last_revision(view), store_revision(view)
-    if is_only_raised(view):
+    if is_only_raised(view):  # a restore has raised the revision, and nothing was written since
         last = revision = _last_row_until(view, last - 1) or 1
     writes = _read_writes(view, 0)
     writes |= _read_writes(view, last - _ROWS + 1)
@@ -171,6 +174,7 @@ def _decode_write(row: bytes, value: bytes) -> KeyValue:
 
 
 def _summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
+    """Combine the verdicts on the rows of a sample."""
     last = [match for row, match in matches.items() if sample.writes[row].mod_revision == sample.revision]
     match = combine(matches.values())
     return Sampled(match, has_last_write=match is Match.SAME and Match.SAME in last)
@@ -214,7 +218,7 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
         return response.kvs[0] if response.kvs else None
 
     matches = {}
-    surviving_count = 0
+    surviving_count = 0  # of the compacted writes whose keys have existed ever since
     for row, write in sample.writes.items():
         try:
             matches[row] = _match_at_its_revision(write, await get(write.key, write.mod_revision))

@@ -6,55 +6,12 @@ gate both get their answers from it. In each table, the first row that applies d
 A member whose history is DIFFERENT loses all its writes. An UNKNOWN history is treated as the same, and the statement
 says that it could not be compared. lost_keys.py corrects all this if a member loses writes, or `is_unconfirmed`.
 
-KeptLog: the log of one member, the source, from which a new cluster is made
+    KeptLog        the data of one member, from which a new cluster is made
+    KeptSnapshot   a backup, a snapshot file or salvaged data, from which a new cluster is made
+    KeptCluster    the running cluster, from which one member is removed or replaced
 
-    the member                                          history         loses
-    its sampled writes differ from the source's         DIFFERENT
-    has no readable log                                 by the samples  at least the revisions above the source's
-    its log contradicts the source's (histories.py)     DIFFERENT
-    its db file is ahead of its log and of the source   by the samples  the revisions above the source's
-    its log ends no later than the source's             by the samples  nothing
-    it or the source only reports its position          by the samples  the revisions above the source's
-    its log overlaps the source's                       by the samples  the writes after the last common entry
-    has no readable db file                             by the samples  all its writes
-    anything else                                       by the samples  at most the revisions above the source's db
-
-    Without samples, the history is the SAME: they are left out if the logs share a request, or there are no keys.
-
-KeptSnapshot: a backup, a snapshot file or salvaged data
-
-    the member                                          history
-    its files were salvaged whole, and are unchanged    SAME, and it loses nothing
-    is behind it, and unchanged since it was sampled    by the samples; UNKNOWN unless they include its last write
-    has not reached the snapshot's revision             DIFFERENT
-    the snapshot has no revisions                       SAME with a common member ID, else DIFFERENT
-    only reports its position                           UNKNOWN
-    has compacted the last row, and has other IDs       DIFFERENT
-    its db file has the snapshot's last row             SAME if it is equal, else DIFFERENT
-    its db file lacks that row, and has not compacted   DIFFERENT
-    anything else                                       UNKNOWN with a common member ID, else DIFFERENT
-
-    A member whose db file is behind the snapshot, or whose history is UNKNOWN, then takes the best verdict among the
-    logs that its own does not contradict. A member of the snapshot's history loses the revisions above it, and also:
-
-    its users and roles                                 its leases
-    a digest is unknown                 UNKNOWN         a digest is unknown, or both have many     UNKNOWN
-    its log has changes to them         DIFFERENT       the digests are equal                      SAME
-    the digests are equal               SAME            anything else                              DIFFERENT
-    it is behind the snapshot           SAME
-    anything else                       DIFFERENT
-
-KeptCluster: the running cluster, from which one member is removed or replaced
-
-    the member                                          history
-    has neither a log nor a db file                     SAME; UNKNOWN if it runs and its files are in use
-    has another cluster ID                              DIFFERENT
-    has committed or applied more than the cluster      DIFFERENT
-    has removed a member of the cluster                 DIFFERENT
-    has no keys                                         SAME
-    anything else                                       by the samples
-
-    A member of the cluster's history loses nothing.
+A *position* is what a member's files show. If they are in use, it is only *reported*, through the member's API.
+The *samples* are the first and last few writes of a member's db file, looked up in the kept data.
 """
 
 from __future__ import annotations
@@ -123,7 +80,21 @@ class Kept(ABC):
 
 @dataclass(frozen=True, slots=True)
 class KeptLog(Kept):
-    """The data of one member, the source, from which a new cluster is made."""
+    """The data of one member, the source, from which a new cluster is made.
+
+    the member                                          history         loses
+    its sampled writes differ from the source's         DIFFERENT
+    has no readable log                                 by the samples  at least the revisions above the source's
+    its log contradicts the source's (histories.py)     DIFFERENT
+    its db file is ahead of its log and of the source   by the samples  the revisions above the source's
+    its log ends no later than the source's             by the samples  nothing
+    it or the source only reports its position          by the samples  the revisions above the source's
+    its log overlaps the source's                       by the samples  the writes after the last common entry
+    has no readable db file                             by the samples  all its writes
+    anything else                                       by the samples  at most the revisions above the source's db
+
+    Without samples, the history is the SAME: they are left out if the logs share a request, or there are no keys.
+    """
 
     source: DataPosition
     follows_source: bool = False
@@ -170,6 +141,7 @@ class KeptLog(Kept):
             return _lost_entries(position, common)
         if not position.has_known_revision:
             return whole_history(position)
+        # The logs do not overlap. Without a higher revision, it may still have writes to users or leases.
         revisions = _lost_revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
         return revisions or _lost_entries(position, source.commit)
 
@@ -181,7 +153,7 @@ class KeptLog(Kept):
 
     def follows(self, position: DataPosition) -> bool:
         if self.follows_newest:
-            return not position.cluster_id or self._is_related(position)
+            return not position.cluster_id or self._is_related(position)  # without a log, it has no cluster ID
         return self.follows_source and position.name == self.source.name
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
@@ -191,6 +163,7 @@ class KeptLog(Kept):
         return [log for log in positions if not log.has_log or self._is_related(log)] or positions
 
     def _is_related(self, position: DataPosition) -> bool:
+        """Whether the member has a log that may be of the source's history."""
         return position.has_log and self.history(position) is not Match.DIFFERENT
 
 
@@ -251,14 +224,15 @@ class LastRow(Enum):
 def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
     """Decide from one member's files whether its history contains the snapshot.
 
-    Equal member IDs prove nothing: a reinstallation or `etcdutl snapshot restore` can repeat them.
+    The proof is the snapshot's last write, its last `row`. Without that, other member IDs show another history.
+    Equal ones prove nothing: a reinstallation or `etcdutl snapshot restore` can repeat them.
     """
     if mark.has_all_of(position):
         return Match.SAME
     if position.revision < max(1, mark.revision):
         return Match.DIFFERENT
     has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
-    if mark.revision <= 1:
+    if mark.revision <= 1:  # an empty snapshot has no row
         return Match.SAME if has_same_ids else Match.DIFFERENT
     if position.is_reported:
         return Match.UNKNOWN
@@ -295,7 +269,10 @@ def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
 
 @dataclass(frozen=True, slots=True)
 class KeptSnapshot(Kept):
-    """A backup, a snapshot file or salvaged data, from which a new cluster is made."""
+    """A backup, a snapshot file or salvaged data, from which a new cluster is made.
+
+    A member of the snapshot's history loses the revisions above it, and its changes to users, roles and leases.
+    """
 
     mark: SnapshotMark
     verdicts: Sequence[tuple[DataPosition, Match]]
@@ -308,8 +285,9 @@ class KeptSnapshot(Kept):
         return position.has_known_revision and self.history(position) is not Match.SAME
 
     def history(self, position: DataPosition) -> Match:
+        """Take the member's own verdict or, unless its db file refutes it, a better one of a member of its history."""
         by_last_row = next(verdict for other, verdict in self.verdicts if other == position)
-        by_samples = dict(self.mark.earlier).get(write_mark(position))
+        by_samples = dict(self.mark.earlier).get(write_mark(position))  # only for a member behind the snapshot
         own = by_last_row if by_samples is None else Match(by_samples)
         is_refuted = by_last_row is Match.DIFFERENT and position.db_revision >= self.mark.revision
         if is_refuted or not position.has_log:
@@ -373,7 +351,18 @@ class KeptSnapshot(Kept):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptCluster(Kept):
-    """The members that keep running. They were asked after the files were read, so they cannot be behind those."""
+    """The members that keep running. They were asked after the files were read, so they cannot be behind those.
+
+    the member                                          history
+    has neither a log nor a db file                     SAME; UNKNOWN if it runs and its files are in use
+    has another cluster ID                              DIFFERENT
+    has committed or applied more than the cluster      DIFFERENT
+    has removed a member of the cluster                 DIFFERENT
+    has no keys, and no sample differs                  SAME
+    anything else                                       by the samples
+
+    A member of the cluster's history loses nothing.
+    """
 
     cluster_id: int = 0
     index: int = 0
@@ -382,6 +371,7 @@ class KeptCluster(Kept):
     samples: Match = Match.UNKNOWN
     """Whether they have the writes sampled from the member's db file."""
     has_last_write: bool = False
+    """Whether they have the last write of that file."""
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
         return position.has_applied_writes and not position.is_reported and not self.has_last_write

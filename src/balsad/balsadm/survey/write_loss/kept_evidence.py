@@ -1,4 +1,13 @@
-"""Reads what kept_data.py needs besides the members' positions. All functions raise Problem."""
+"""Reads the evidence from which kept_data.py decides whether the data that an operation keeps has a member's writes.
+
+    the kept data          read by
+    one member's           `with_samples`
+    a snapshot             `read_mark` and `with_earlier_members` while the file is open; later `examine_snapshot`
+    the running cluster    `examine_cluster`
+
+A *sample* is the first and last few writes of a member's db file. A *mark* is the summary of a snapshot that the
+journal stores. All functions raise Problem.
+"""
 
 from __future__ import annotations
 

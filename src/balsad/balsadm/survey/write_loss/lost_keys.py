@@ -1,11 +1,13 @@
-"""Corrects what logs and samples say about a member's lost writes by a comparison of all its keys. Pure functions.
+"""Names the keys that are lost with a member's data, and corrects the estimate of kept_data.py. Pure functions.
 
-the comparison with the kept data shows                        so the member loses
-a witness, or writes that its log does not account for         its whole history, unless the logs count its writes
-no witness, and keys that only the member has                  what the logs say; these keys were lost or deleted later
-nothing that the kept data lacks                               no revision, whatever its log might have created
+That estimate, a `Kept`, rests on logs and a few sampled writes. A plan improves on it in three steps:
 
-A witness is a key that proves two histories; see history/comparison.py.
+    1. `groups_to_compare` selects the members whose keys are all compared with the kept data.
+    2. `describe_loss` turns each comparison into a `KeyLoss`, which the journal stores.
+    3. `ComparedKept` gives the estimate's answers, corrected by these results.
+
+In a comparison, `ours` is the kept data and `theirs` is the member. A side's *own* keys are those that only it has
+created or changed. A side *is continued* if no key rules out that the other side is a later state of it.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.history.comparison import Comparison
+from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import describe_keys
 from balsad.balsadm.survey.member_files.histories import Match, compare_logs, have_one_revision_count
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -27,7 +29,7 @@ _NAMES_MAX: Final = 1000
 def groups_to_compare(
     kept: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
 ) -> list[list[DataPosition]]:
-    """Group the members that lose writes or show a sign of a break.
+    """Group the members that lose writes, or whose writes the kept data is not seen to have.
 
     The first member of a group has the writes of the others, so only its keys are read.
     """
@@ -35,16 +37,24 @@ def groups_to_compare(
     for position in sorted(positions, key=lambda position: position.end, reverse=True):
         if not position.has_writes or kept.is_source(position):
             continue
-        # For a member that serves with the kept data, equal hashes say more than its last sampled write.
-        is_in_step = position in serving and kept.follows(position) and kept.history(position) is Match.SAME
         if hashes_differ:  # then no log shows which keys a member has
             groups.append([position])
-        elif _loses_keys(kept, position) or (kept.is_unconfirmed(position) and not is_in_step):
+        elif _needs_comparison(kept, position, serving):
             _add_to_group(kept, position, groups)
     return groups
 
 
+def _needs_comparison(kept: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+    """Whether a member's keys must be read although no hashes differ."""
+    if _loses_keys(kept, position):
+        return True
+    if position in serving and kept.follows(position) and kept.history(position) is Match.SAME:
+        return False  # it serves together with the kept data, so its hash would show a difference
+    return kept.is_unconfirmed(position)
+
+
 def _add_to_group(kept: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
+    """Add a member to the first group that has all its lost writes, or else begin a new group."""
     for group in groups:
         if _is_prefix(kept, position, group[0]):
             group.append(position)
@@ -53,16 +63,18 @@ def _add_to_group(kept: Kept, position: DataPosition, groups: list[list[DataPosi
 
 
 def _loses_keys(kept: Kept, position: DataPosition) -> bool:
-    """Whether the logs and samples already show that the member loses a write to a key."""
+    """Whether the estimate already shows that the member loses a write to a key."""
     loss = kept.lacks(position)
     return loss is not None and loss.kind != LossKind.NO_KEYS and not kept.follows(position)
 
 
 def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    if not (_loses_keys(kept, position) and _loses_keys(kept, later)) or later.db_reason:
+    if not (_loses_keys(kept, position) and _loses_keys(kept, later)):
         return False
-    if position.is_reported and later.is_reported:
+    if later.db_reason:  # its db file is damaged
+        return False
+    if position.is_reported and later.is_reported:  # their logs are in use, and were not read
         return (position.cluster_id, position.term) == (later.cluster_id, later.term)
     return compare_logs(position, later) is Match.SAME and have_one_revision_count(position, later)
 
@@ -70,33 +82,55 @@ def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
 def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
     """List the keys that are lost with a group, given the comparison of its first member with the kept data.
 
-    `is_corrupt` says that the member runs with the log of the kept data. A key that it lacks or garbles is then no
-    write.
+    `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
-    furthest, theirs = group[0], comparison.theirs
-    is_expected = _loses_keys(kept, furthest)
-    has_newer_keys = bool(theirs.own or theirs.further)
-    is_only_damaged = is_corrupt and not is_expected and not has_newer_keys
-    has_writes = not theirs.is_continued and not is_only_damaged
-    # If two histories have only rewritten the same keys, the longer one can look like a continuation of the other.
-    has_conflicts = has_writes or _is_proven(kept.lacks(furthest))
-    deleted = theirs.deleted
-    if comparison.ours.is_continued and kept.history(furthest) is not Match.DIFFERENT:
-        deleted = sorted([*deleted, *comparison.ours.own])  # the member once had all of the kept keys
-    return KeyLoss(
+    member, theirs = group[0], comparison.theirs
+    loss = KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
         own=_list_keys(theirs.own),
-        conflicts=_list_keys(comparison.conflicts if has_conflicts else ()),
-        deleted=_list_keys(deleted if has_writes else ()),
-        is_other_history=has_writes and (comparison.is_forked or not is_expected),
+        conflicts=_list_keys(()),
+        deleted=_list_keys(()),
+        is_other_history=False,
         is_continued=theirs.is_continued,
         can_be_merged=comparison.common is not None and len(theirs.own) > len(theirs.leased),
     )
+    if _keys_prove_lost_writes(kept, member, theirs, is_corrupt=is_corrupt):
+        return replace(
+            loss,
+            conflicts=_list_keys(comparison.conflicts),
+            deleted=_list_keys(_deleted_keys(kept, member, comparison)),
+            # If the member were only ahead in the kept history, the estimate would have shown these writes.
+            is_other_history=comparison.is_forked or not _loses_keys(kept, member),
+        )
+    if _is_certain(kept.lacks(member)):
+        # If two histories have only rewritten the same keys, the longer one can look like a later state of the other.
+        return replace(loss, conflicts=_list_keys(comparison.conflicts))
+    return loss
 
 
-def _is_proven(loss: Loss | None) -> bool:
-    """Whether the logs or the samples show the loss, so that the keys need no witness."""
+def _keys_prove_lost_writes(kept: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
+    """Whether the member's keys differ because of writes that the kept data has never had."""
+    if theirs.is_continued:
+        return False
+    if theirs.own or theirs.further:  # it has new keys, or newer versions
+        return True
+    if _loses_keys(kept, member):
+        return True
+    # It only lacks keys, or has other values. In a corrupt member, that is the damage and no write.
+    return not is_corrupt
+
+
+def _deleted_keys(kept: Kept, member: DataPosition, comparison: Comparison) -> Sequence[bytes]:
+    """List the keys that the member has deleted, and that return with the kept data."""
+    if comparison.ours.is_continued and kept.history(member) is not Match.DIFFERENT:
+        # The member is a later state of the kept data, so it once had that side's own keys too.
+        return sorted([*comparison.theirs.deleted, *comparison.ours.own])
+    return comparison.theirs.deleted
+
+
+def _is_certain(loss: Loss | None) -> bool:
+    """Whether the estimate has seen lost entries or another history. No comparison of keys overrules that."""
     return loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)
 
 
@@ -107,7 +141,7 @@ def _list_keys(keys: Sequence[bytes]) -> KeyList:
 
 @dataclass(frozen=True, slots=True)
 class ComparedKept(Kept):
-    """Wraps a `Kept`, and corrects its answers by the table above.
+    """An estimate, with corrected answers for the members whose keys were compared. `Kept` describes the methods.
 
     The keys are compared once, for the plan. The logs then show whether a member has accepted more writes.
     """
@@ -126,19 +160,21 @@ class ComparedKept(Kept):
             return Match.DIFFERENT
         if keys.may_be_deleted:
             return Match.UNKNOWN
-        is_unchanged = write_mark(position) in keys.write_marks
-        # The writes since the comparison are either announced as lost revisions, or reach the kept data.
-        are_later_writes_covered = self.kept.lacks(position) is not None or self.kept.follows(position)
-        return Match.SAME if is_unchanged or are_later_writes_covered else history
+        if not _has_written_since(position, keys):
+            return Match.SAME
+        if self.kept.lacks(position) is not None or self.kept.follows(position):
+            return Match.SAME  # its later writes are announced as lost, or reach the kept data
+        return history
 
     def lacks(self, position: DataPosition) -> Loss | None:
         keys, loss = self._loss_of(position), self.kept.lacks(position)
-        if keys is None or _is_proven(loss):
+        if keys is None or _is_certain(loss):
             return loss
         if keys.is_other_history:
             return whole_history(position)
-        is_unchanged = write_mark(position) in keys.write_marks
-        if loss is None or not keys.is_continued or not is_unchanged:
+        if loss is None or not keys.is_continued:
+            return loss  # the keys do not contradict the estimate
+        if _has_written_since(position, keys):
             return loss
         # Its log allowed for more revisions, but the keys show that those requests have changed nothing.
         if loss.auth or loss.leases:
@@ -147,7 +183,11 @@ class ComparedKept(Kept):
 
     def follows(self, position: DataPosition) -> bool:
         keys = self._loss_of(position)
-        return self.kept.follows(position) and not (keys is not None and keys.is_other_history)
+        if keys is not None and keys.is_other_history:
+            return False
+        return self.kept.follows(position)
+
+    # ---- the keys change none of these answers
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         return self.kept.is_complete(positions)
@@ -160,3 +200,8 @@ class ComparedKept(Kept):
 
     def covers_only_keys(self, position: DataPosition) -> bool:
         return self.kept.covers_only_keys(position)
+
+
+def _has_written_since(position: DataPosition, keys: KeyLoss) -> bool:
+    """Whether the member has accepted a write since its keys were compared."""
+    return write_mark(position) not in keys.write_marks

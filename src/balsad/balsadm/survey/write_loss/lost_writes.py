@@ -83,6 +83,8 @@ class V2Loss:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyList:
+    """A set of keys, shortened for a plan."""
+
     count: int
     summary: str
     """The largest prefixes, each with its number of keys."""
@@ -97,16 +99,18 @@ class KeyLoss:
     members: tuple[str, ...]
     """The compared member, and those whose logs end earlier in the same history."""
     write_marks: tuple[str, ...]
-    """Their `write_mark` at that time."""
+    """The `write_mark` of each at that time, which changes with its next write."""
     own: KeyList
     """The keys that only this member has created or changed."""
     conflicts: KeyList
+    """The keys that both sides have changed."""
     deleted: KeyList
     """The keys that it has deleted, and that return."""
     is_other_history: bool
     is_continued: bool
     """Whether the kept data may be a later state of it."""
     can_be_merged: bool
+    """Whether it shares some history with the kept data, and has own keys without a lease."""
 
     @property
     def may_be_deleted(self) -> bool:
