@@ -9,4 +9,5 @@ hosts.py         what would block a repair on the members' hosts
 sampling.py      a sample of the members' performance
 http_probes.py   metrics and certificates, read over HTTP and TLS
 machine.py       facts about this machine: its member's flags, crontabs, old data dirs
+control_plane/   whether Kubernetes works on this machine once its etcd does
 """

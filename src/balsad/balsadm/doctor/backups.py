@@ -1,44 +1,62 @@
-"""Gathers the facts about a cluster's backups. The imports are late, because `status` often needs none."""
+"""Gathers the facts about a cluster's backups: its installed jobs, its target, and the optional second target.
+
+The backup modules are imported late, because `status` often needs none.
+"""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.doctor.gather import BACKUPS_READ, Gatherer
-from balsad.balsadm.survey.api_facts import initial_facts as initial_facts
-from balsad.balsadm.survey.cluster_survey import Sources as Sources
-from balsad.balsadm.survey.cluster_survey import has_backups
-from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
-from balsad.balsadm.survey.member_search.silent_cluster import recorded_members as recorded_members
+from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import Facts
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.backup.timelines.health import BackupHealth
 
+_NOT_MOUNTED: Final = "target-empty"
+"""The ID of the problem that a directory has lost its backups, as a mount point does without its disk."""
+_POLICY_OUTDATED: Final = "policy-outdated"
+_FIXED_BY_PROTECT: Final = (_POLICY_OUTDATED, "guard-keys-differ", "backups-of-other-cluster")
+"""The IDs of the faults in a target's setup."""
+
 
 def gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     """Add the backup jobs and both targets to the facts. Raises Problem if their settings are invalid."""
     from balsad.balsadm.backup.schedule.installed import job_findings
-    from balsad.balsadm.backup.timelines.health import backup_health, cluster_revision
 
     connection = sources.session.connection
     if not has_backups(sources):
         gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
         return
-    revision = max((member.revision for member in gatherer.facts.members if member.is_alive), default=0)
-    if gatherer.facts.sample is not None and gatherer.facts.has_quorum:
-        # A backup that was taken during the sample would seem to be ahead of the cluster.
-        revision = max(revision, cluster_revision(sources.session))
+    revision = _current_revision(sources, gatherer.facts)
     if connection.cluster is not None:
         gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
     if (second := sources.backups.for_copy()) is not None:
         gatherer.facts = _with_second_target(sources, gatherer.facts, second, revision)
+    _gather_first_target(sources, gatherer, revision)  # last, because it drops the findings that repeat its own
+
+
+def _current_revision(sources: Sources, facts: Facts) -> int:
+    """Return the cluster's revision. If no member runs, that is 0, for which `backup_health` reports no lag or loss."""
+    from balsad.balsadm.backup.timelines.health import cluster_revision
+
+    revision = max((member.revision for member in facts.members if member.is_alive), default=0)
+    if facts.sample is not None and facts.has_quorum:
+        # Sampling the performance took a while. A backup from that time would seem to be ahead of the cluster.
+        return max(revision, cluster_revision(sources.session))
+    return revision
+
+
+def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) -> None:
+    """Add the first target's backups and findings, or the reason why it cannot be read."""
+    from balsad.balsadm.backup.timelines.health import backup_health
 
     archive = sources.backups.recent_archive(patient=False)
     try:
@@ -46,24 +64,19 @@ def gather_backups(sources: Sources, gatherer: Gatherer) -> None:
     except Problem as problem:
         url, reason = archive.target.url, sources.output.text.reason(problem.id, problem.facts)
         gatherer.unread("backups", url, reason)
-        if problem.id == "target-empty":
+        if problem.id == _NOT_MOUNTED:
             remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
             gone = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
             gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, gone))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
-    gatherer.facts = _with_first_target(gatherer.facts, health)
 
-
-def _with_first_target(facts: Facts, health: BackupHealth) -> Facts:
-    """Put the first target's findings before those of the jobs and of the second target."""
-    findings = [finding for finding in health.findings if not _is_settled(finding, health, facts)]
-    has_outdated_policy = any(finding.id == "policy-outdated" for finding in health.findings)
-    for finding in facts.backup_findings:
-        is_same_problem = has_outdated_policy and finding.facts.get("cause") == "policy-outdated"
-        if not is_same_problem:
-            findings.append(finding)
-    return replace(facts, backup_findings=tuple(findings), backup_health=health)
+    facts = gatherer.facts
+    own = [finding for finding in health.findings if _is_worth_reporting(finding, health, facts)]
+    others = list(facts.backup_findings)
+    if any(finding.id == _POLICY_OUTDATED for finding in own):  # one command updates both targets
+        others = [finding for finding in others if finding.facts.get("cause") != _POLICY_OUTDATED]
+    gatherer.facts = replace(facts, backup_findings=(*own, *others), backup_health=health)
 
 
 def _after_mounting(url: str) -> str:
@@ -71,15 +84,23 @@ def _after_mounting(url: str) -> str:
     return command_line("balsadm", "backup", "run", "--target", redact(url))
 
 
-def _is_settled(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
-    """Whether it is about a loss that the survey has examined itself, or that the operator has accepted."""
-    if finding.id != "data-lost":
-        return False
+def _is_worth_reporting(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
+    """Whether to keep a target's finding. Only `data-lost`, that it has writes which the cluster lacks, is dropped."""
     from balsad.balsadm.backup.timelines.health import OVERTAKEN
+
+    if finding.id != "data-lost":
+        return True
+    if facts.are_copies_read:
+        # OVERTAKEN: the cluster has passed the backups' revision, and the loss is inferred from a few events.
+        # The survey has examined the same backups by their keys, and reports such a loss as `data-elsewhere`.
+        return finding.facts.get("state") != OVERTAKEN
+    return not _has_operator_accepted_loss(health, facts)
+
+
+def _has_operator_accepted_loss(health: BackupHealth, facts: Facts) -> bool:
+    """Whether this machine's record says that the operator has given up data at least as new as the lost writes."""
     from balsad.balsadm.survey.copies.choices import read_choice
 
-    if facts.are_copies_read:
-        return finding.facts.get("state") == OVERTAKEN
     cluster_id = next((member.cluster_id for member in facts.members if member.is_alive), "")
     choice = read_choice(cluster_id, health.revision)
     is_time_of_loss_known = health.lost_ms > 0
@@ -107,9 +128,9 @@ def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings
         reason = without_advice(text.finding(failure.id, failure.about, failure.facts))
         remedy = command_line("balsadm", "backup", "run", "--target", url)
 
-    if cause in ("policy-outdated", "guard-keys-differ", "backups-of-other-cluster"):
+    if cause in _FIXED_BY_PROTECT:
         remedy = "balsadm protect"
-    elif cause == "target-empty":
+    elif cause == _NOT_MOUNTED:
         remedy = _after_mounting(url)
     fields = {"url": url, "cause": cause, "reason": reason}
     finding = Finding(id="backup-copy-failing", remedy=remedy, facts=fields)

@@ -1,4 +1,10 @@
-"""The entry points of the doctor: gather facts about a cluster and run the checks. Nothing here prints a report."""
+"""The entry points of the doctor, which gather facts about a cluster and run checks on them.
+
+examine     any checks, for `doctor` and `recover`
+summarize   the cheap checks, for `status`
+refuse_*    one check before a repair; raises Problem
+report_*    one check around a repair; prints its findings
+"""
 
 from __future__ import annotations
 
@@ -67,10 +73,11 @@ def examine(
     depth: Depth | None = None,
     new_addresses: Mapping[str, str] | None = None,
 ) -> Report:
-    """Run these checks, by default all. `inspects_hosts`: whether ssh may be used."""
-    checks_hosts = inspects_hosts and HOSTS in needs(ids)
-    is_thorough = checks_hosts or (inspects_hosts and any(CHECKS[id].is_advised for id in ids))
-    depth = depth or (Depth.ALL_HOSTS if is_thorough else Depth.LOCAL)
+    """Run the checks with these `ids`, by default all. `inspects_hosts`: whether ssh may be used.
+
+    `depth` overrides how much the survey reads. This machine's files are read below `root`.
+    """
+    depth = depth or (_depth_for(ids) if inspects_hosts else Depth.LOCAL)
     survey = take_survey(sources, depth, new_addresses)
     facts = survey.facts
     if SAMPLE in needs(ids):  # first, so that it does not measure the load of the other checks
@@ -78,7 +85,7 @@ def examine(
 
         facts = with_sample(sources, survey, uses_ssh=inspects_hosts, ids=ids)
     facts = gather(sources, facts, needs(ids), ids, root, uses_ssh=inspects_hosts)
-    if facts.divergent and facts.are_copies_read:
+    if facts.divergent and facts.are_copies_read:  # only the hashes from `gather` show divergent members
         from balsad.balsadm.survey.copies.comparison import with_divergent_members
 
         facts = with_divergent_members(sources, facts, survey.visits)
@@ -86,13 +93,20 @@ def examine(
         from balsad.balsadm.doctor.hosts import with_stored_certificates
 
         facts = with_stored_certificates(facts, survey.visits)
-    if checks_hosts:
+    if inspects_hosts and HOSTS in needs(ids):
         from balsad.balsadm.doctor.hosts import with_host_findings
 
         facts = with_host_findings(facts, survey.visits, sources.output, is_requested=bool(ids))
     findings = diagnose(facts, ids)
     facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))
     return Report(facts, survey.members, findings, survey.failure, survey.visits)
+
+
+def _depth_for(ids: Sequence[str]) -> Depth:
+    """Visit all hosts if a check is about them, or advises a repair, which depends on the data that they have."""
+    if HOSTS in needs(ids) or any(CHECKS[id].is_advised for id in ids):
+        return Depth.ALL_HOSTS
+    return Depth.LOCAL
 
 
 def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
@@ -121,32 +135,40 @@ def gather(
     """Add the `wanted` sources to the facts. `ids` are the checks that were requested by name."""
     connection = sources.session.connection
     gatherer = Gatherer(facts, sources.session.client, sources.session.loop)
-    # `recover` compares the hashes and the backups once it has replaced a member's lost data.
-    has_lost_data = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
-    awaits_replacement = "member-down" in ids and facts.has_quorum and has_lost_data
+    awaits_replacement = _awaits_replacement(facts, ids)
     if CERTIFICATES in wanted:
-        is_own = connection.cert and not connection.borrowed_from
+        is_own = connection.cert and not connection.borrowed_from  # not taken from a member's settings
         _gather_certificates(sources, gatherer, [connection.cert] if is_own else [])
         if connection.cacert:
             gatherer.ca_file(connection.cacert)
     if facts.responding:
         if METRICS in wanted:
             gatherer.metrics(connection, sources.output.text, uses_ssh=uses_ssh)
-        if PEER_PORTS in wanted:
+        if PEER_PORTS in wanted:  # after the certificates, whose connections need not be repeated
             gatherer.peer_ports()
         if USERS in wanted:
             gatherer.users()
         if HASHES in wanted:
-            is_wanted = "hash-differs" in ids and not awaits_replacement
-            gatherer.hashes(if_large="" if is_wanted else sources.output.text("doctor.too-large"))
-    if BACKUPS in wanted and not awaits_replacement and (facts.members or connection.cluster is not None):
+            if "hash-differs" in ids and not awaits_replacement:
+                gatherer.hashes()
+            else:
+                gatherer.hashes(if_large=sources.output.text("doctor.too-large"))
+    is_cluster_known = bool(facts.members) or connection.cluster is not None
+    if BACKUPS in wanted and is_cluster_known and not awaits_replacement:
         try:
             gather_backups(sources, gatherer)
         except Problem as problem:  # an invalid target must not hide the state of the members
             gatherer.unread("backups", connection.title, sources.output.text(f"problem.{problem.id}", **problem.facts))
-    if MACHINE in wanted:
+    if MACHINE in wanted:  # after the backups, because it checks the disk of their target
         _gather_machine(gatherer, root)
     return gatherer.facts
+
+
+def _awaits_replacement(facts: Facts, ids: Sequence[str]) -> bool:
+    """Whether the next step is to replace a member's lost data. Slow readings can wait for the check after that."""
+    if "member-down" not in ids or not facts.has_quorum:  # `recover` requests this check by name
+        return False
+    return any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
 
 
 def refuse_expired_certificates(sources: Sources, client: Client, statuses: Sequence[MemberStatus] = ()) -> None:
@@ -185,7 +207,10 @@ def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
 
 
 def report_removed_pods(sources: Sources) -> None:
-    """Warn of the pods that still need a repair. A full database fails Bitnami's probe, which triggers its hook."""
+    """Warn of pods that are no longer members.
+
+    A full database fails the probe of Bitnami's chart. The pod is then stopped, and its hook removes the member.
+    """
     if sources.session.connection.statefulset is not None:
         for finding in diagnose(take_survey(sources, Depth.LOCAL).facts, ["pod-not-member"]):
             sources.output.report(replace(finding, severity="warning"))

@@ -45,27 +45,34 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output
 def _check_host(
     facts: Facts, member: MemberFacts, installation: Installation, output: Output, *, is_expected: bool
 ) -> Finding | Unread | None:
-    """Check one member's host. `is_expected` says that the operator expects repairs to work from this machine."""
+    """Return what blocks a repair on a member's host, why the host was not checked, or None.
+
+    `is_expected` says that the operator expects repairs to work from this machine, having requested this check or
+    configured the host. Otherwise, a lack of ssh access is no fault: monitoring often runs without it.
+    """
     if installation.installer.owns_files:  # its distribution repairs it
         return None
     if not is_expected and _is_experiment(installation):
         return None
 
-    is_examined = member.host.access is HostAccess.EXAMINED
-    needs_ssh = bool(installation.host.ssh) and not installation.host.pod
-    is_managed_from_here = is_expected or bool(facts.recorded_id)
-    if needs_ssh and not is_examined and member.responds and not is_managed_from_here:
-        reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
-        return Unread(source="hosts", about=member.name, reason=reason)
-    if member.host.obstacle is not None or not (is_examined or member.responds):
-        return None  # the member's own finding says it
+    if member.host.access is not HostAccess.EXAMINED:
+        if not member.responds:
+            return None  # the member's own finding says it
+        needs_ssh = bool(installation.host.ssh) and not installation.host.pod
+        is_managed_from_here = is_expected or bool(facts.recorded_id)  # the cluster file has its ID
+        if needs_ssh and not is_managed_from_here:
+            reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
+            return Unread(source="hosts", about=member.name, reason=reason)
+    if member.host.obstacle is not None:
+        return None  # the member's own finding names the obstacle
 
     try:
         _check_repairable(installation, member, facts.members, facts.endpoints, output)
+    except (HostUnreachable, SshMissing) as problem:
+        if is_expected and member.responds:  # the host is up, so only the access is missing
+            return _finding(member.name, problem, output)
+        return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]).rstrip("."))
     except Problem as problem:
-        # Monitoring often runs without ssh access.
-        if isinstance(problem, HostUnreachable | SshMissing) and not (is_expected and member.responds):
-            return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]).rstrip("."))
         return _finding(member.name, problem, output)
     return None
 
@@ -105,13 +112,13 @@ def _check_repairable(
 ) -> None:
     """Run the checks that replacing this member would run. Raises Problem."""
     host = installation.require_control(Task.REPLACE_MEMBER)
-    is_reachable = supervisor_of(host).is_data_reachable_while_running
-    if is_reachable and member.responds:
+    can_read_data = supervisor_of(host).is_data_reachable_while_running
+    if can_read_data and member.responds:
         require_intact_files(installation)
     supervisor_of(host).require_startable()
     supervisor_of(host).require_movable_data()
     supervisor_of(host).require_placeable_data(installation)
-    if is_reachable:
+    if can_read_data:
         HostWork(host, "").require_space_to_replace(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)

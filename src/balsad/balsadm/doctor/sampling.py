@@ -19,7 +19,9 @@ from balsad.balsadm.survey.readings.cluster import Facts, Unread
 _SAMPLE_S: Final = 1.1
 """Long enough to notice a client that acts once a second. Anything suspicious extends it."""
 _RECENT_S: Final = 60.0
+"""The guard's samples are used up to this age."""
 _SAME_START_S: Final = 2.0
+"""By how much two readings of one process's start time may differ."""
 
 
 def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids: Sequence[str]) -> Facts:
@@ -59,7 +61,7 @@ def with_recorded_usage(sample: ClusterSample, recorded: ClusterSample) -> Clust
     """
     members, gaps = [], list(sample.gaps)
     for member in sample.members:
-        other = next((other for other in recorded.members if _is_same_process(member, other)), None)
+        other = next((other for other in recorded.members if _has_usage_of_same_process(member, other)), None)
         if other is None:
             members.append(member)
             continue
@@ -83,7 +85,7 @@ def _latest_recorded(cluster: str, now: float) -> ClusterSample | None:
     return samples[-1] if samples else None
 
 
-def _is_same_process(member: MemberSample, recorded: MemberSample) -> bool:
+def _has_usage_of_same_process(member: MemberSample, recorded: MemberSample) -> bool:
     is_same_start = abs(member.started_at - recorded.started_at) < _SAME_START_S
     return member.name == recorded.name and is_same_start and recorded.usage is not None
 

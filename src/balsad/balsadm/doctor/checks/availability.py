@@ -39,9 +39,9 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
     running = sum(member.health.is_running for member in voters)
     rejecting = sum(member.health in _REJECTING for member in voters)
     if running >= quorum:
-        state = "split"
+        state = "split"  # enough voters run, but they elect no leader
     elif running + rejecting >= quorum:
-        state = "rejected"
+        state = "rejected"  # enough may run, but some refuse our certificate or login
     elif facts.state is ClusterState.UNKNOWN:
         state = "unknown"
     else:
@@ -78,6 +78,7 @@ def member_down(facts: Facts) -> Iterator[Finding]:
 
 
 def _stopped_variant(host: HostEvidence) -> dict[str, str]:
+    """Select the text for a member that its host shows as not serving."""
     if host.data is DataState.MISSING:
         return {"variant": "data-lost", "path": host.data_dir}
     if host.has_failed:
@@ -116,10 +117,12 @@ def disk_not_mounted(facts: Facts) -> Iterator[Finding]:
 
 
 def data_elsewhere(facts: Facts) -> Iterator[Finding]:
-    """Report the best copy with writes that the serving cluster lacks. Members and rivals have their own findings."""
+    """Report the best copy with writes that the serving cluster lacks. A member's data has other findings."""
+    if not facts.has_quorum or facts.rivals:  # `no-leader` or `cluster-mismatch` advises on the copies
+        return
     current = next((copy for copy in facts.copies if copy.relation is Relation.CURRENT), None)
     missed = ranked(copy for copy in facts.copies if copy.is_missed and copy.kind is not CopyKind.MEMBER)
-    if current is not None and missed and facts.has_quorum and not facts.rivals:
+    if current is not None and missed:
         host = next(member.host for member in facts.members if member.name == current.name)
         other = missed[0].name.removesuffix("/member")
         fields: dict[str, object] = {"host": host.host, "path": host.data_dir, "other": other}
@@ -150,6 +153,7 @@ def members_missing(facts: Facts) -> Iterator[Finding]:
 
 
 def _with_rejoin_command(facts: Facts, finding: Finding) -> Finding:
+    """Correct the remedy for missing members by what the search of their hosts has shown."""
     if not facts.are_copies_read:  # the missing members may have more writes than the cluster
         return replace(finding, remedy=RECOVER)
     if facts.mislisted_members and facts.unlisted_servers:
@@ -163,10 +167,10 @@ def member_hidden(facts: Facts) -> Iterator[Finding]:
     unreachable_voters = [member for member in unreachable if not member.is_learner]
     if len(unreachable_voters) >= quorum_of(len(facts.voters)):
         return  # that is normal behind a load balancer or a forwarded port
-    witness = facts.leader.name if facts.leader else next((member.name for member in facts.responding), "")
+    peer_name = facts.leader.name if facts.leader else next((member.name for member in facts.responding), "")
     for member in unreachable:
         url = (member.client_urls or member.peer_urls)[0]
-        fields = {"reason": member.error, "other": witness, "url": url}
+        fields = {"reason": member.error, "other": peer_name, "url": url}
         if not member.client_urls:
             fields["state"] = "nameless"
         elif _may_be_misadvertised(member, facts.responding):

@@ -51,7 +51,7 @@ class Check:
     in_status: bool = False
     """Whether `balsadm status` runs it: it shows whether the cluster serves now, or whether it could be restored."""
     is_advised: bool = False
-    """Whether a finding without a remedy of its own gets the way out from the table of situations."""
+    """Whether a finding without a remedy of its own gets the repair that `recover` would advise."""
     alerting: Alerting = Alerting.DEFAULT
     explains: tuple[str, ...] = ()
     """The findings that are its symptoms, whichever member they are about."""

@@ -34,53 +34,57 @@ def learner_stuck(facts: Facts) -> Iterator[Finding]:
 
 def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
     """Report each server, endpoint or record that belongs to another cluster."""
-    member_ids = [member.cluster_id for member in facts.responding]
+    cluster_ids = [member.cluster_id for member in facts.responding]
     # The recorded ID is the expected one as long as any server still reports it.
-    is_recorded_id_in_use = facts.recorded_id in (*member_ids, *facts.foreign_endpoints.values())
-    common = facts.recorded_id if is_recorded_id_in_use else _most_common(member_ids)
-    yield from _servers_of_other_clusters(facts, common)
-    yield from _endpoints_of_other_clusters(facts, common)
-    yield from _outdated_record(facts, common)
+    is_recorded_id_in_use = facts.recorded_id in (*cluster_ids, *facts.foreign_endpoints.values())
+    expected_id = facts.recorded_id if is_recorded_id_in_use else _most_common(cluster_ids)
+    yield from _servers_of_other_clusters(facts, expected_id)
+    yield from _endpoints_of_other_clusters(facts, expected_id)
+    yield from _outdated_record(facts, expected_id)
 
 
-def _servers_of_other_clusters(facts: Facts, common: str | None) -> Iterator[Finding]:
-    """Report servers at members' addresses that have another cluster ID or history. One rival stands for all."""
+def _servers_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
+    """Report servers at members' addresses that have another cluster ID or history.
+
+    A *stranger* responds at a member's address, but is not that member. A *rival* runs with another history of this
+    cluster's data. Only the first rival is reported, because one choice between the histories resolves all.
+    """
     rivals = {rival.name for rival in facts.rivals}
     for member in facts.responding:
-        if member.cluster_id != common and member.name not in rivals:
-            fields = {"found": member.cluster_id, "wanted": common, **host_fields(member)}
+        if member.cluster_id != expected_id and member.name not in rivals:
+            fields = {"found": member.cluster_id, "wanted": expected_id, **host_fields(member)}
             yield Finding(id="cluster-mismatch", about=member.name, severity="error", remedy="", facts=fields)
     strangers = {member.name: member.stranger for member in facts.members if member.stranger is not None}
     for name, stranger in strangers.items():
         if stranger.name not in rivals:
-            fields = {"state": "stranger", "name": stranger.name, "found": stranger.cluster_id, "wanted": common}
+            fields = {"state": "stranger", "name": stranger.name, "found": stranger.cluster_id, "wanted": expected_id}
             yield Finding(id="cluster-mismatch", about=name, severity="error", remedy="", facts=fields)
     for rival in facts.rivals[:1]:
         state = "ahead" if rival.is_member else "rival"
-        fields = {"state": state, "found": rival.cluster_id, "wanted": common, "endpoint": rival.endpoint}
+        fields = {"state": state, "found": rival.cluster_id, "wanted": expected_id, "endpoint": rival.endpoint}
         yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
 
 
-def _endpoints_of_other_clusters(facts: Facts, common: str | None) -> Iterator[Finding]:
+def _endpoints_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report endpoints that belong to no member. The list of endpoints is then wrong, not the cluster."""
     reported_ids = {member.stranger.cluster_id for member in facts.members if member.stranger is not None}
     client_urls = [url for member in facts.members for url in member.client_urls]
     for endpoint, id in facts.foreign_endpoints.items():
-        if id == common or id in reported_ids:
+        if id == expected_id or id in reported_ids:
             continue
         remedy = ""
-        fields = {"found": id, "wanted": common}
+        fields = {"found": id, "wanted": expected_id}
         if facts.has_quorum:
             remedy = f"endpoints = {json.dumps(client_urls)}"
             fields["state"] = "endpoint"
         yield Finding(id="cluster-mismatch", about=endpoint, severity="error", remedy=remedy, facts=fields)
 
 
-def _outdated_record(facts: Facts, common: str | None) -> Iterator[Finding]:
+def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]:
     """Report that the members agree on another cluster ID than the one in the cluster file."""
-    if facts.recorded_id and common and facts.recorded_id != common and not facts.rivals:
-        fields = {"found": common, "wanted": facts.recorded_id, "state": "recorded"}
-        remedy, otherwise = f'id = "{common}"', ""
+    if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.rivals:
+        fields = {"found": expected_id, "wanted": facts.recorded_id, "state": "recorded"}
+        remedy, otherwise = f'id = "{expected_id}"', ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = RECOVER, remedy
@@ -94,6 +98,7 @@ def _is_behind_backups(facts: Facts) -> bool:
 
 
 def alarm_corrupt(facts: Facts) -> Iterator[Finding]:
+    """Report each CORRUPT alarm, for the whole cluster if it names no listed member."""
     names = {member.id: member.name for member in facts.members}
     for id, alarm in facts.alarms.items():
         if alarm == "CORRUPT":
@@ -101,6 +106,7 @@ def alarm_corrupt(facts: Facts) -> Iterator[Finding]:
 
 
 def hash_differs(facts: Facts) -> Iterator[Finding]:
+    """Report each member whose keys differ from another's at the same revision."""
     for member, divergence in facts.divergent.items():
         fields = {"member": member, "other": divergence.other, "revision": divergence.revision}
         yield Finding(id="hash-differs", about=member, remedy="", facts=fields)
@@ -253,11 +259,16 @@ def _advertise_flag(url: str) -> str:
 
 
 def client_url_shared(facts: Facts) -> Iterator[Finding]:
-    """Find client URLs that are a peer URL, or that several members have. If all do, it may be a load balancer's."""
+    """Find client URLs that are a peer URL, or that several members have."""
     for member in facts.members:
         if (url := _client_url_on_peer_port(facts, member)) is not None:
             fields = {"state": "peer-port", "members": member.name}
             yield Finding(id="client-url-shared", about=url, remedy=_advertise_flag(url), facts=fields)
+    yield from _urls_of_several_members(facts)
+
+
+def _urls_of_several_members(facts: Facts) -> Iterator[Finding]:
+    """Report a shared client URL that leaves a member without one of its own, unless it may be a load balancer's."""
     urls = [url for member in facts.members for url in dict.fromkeys(member.client_urls)]
     shared = [url for url, count in Counter(urls).items() if count > 1]
     started = [member for member in facts.members if member.client_urls]

@@ -54,8 +54,8 @@ def data_lost(facts: Facts) -> Iterable[Finding]:
     if not facts.has_quorum:  # a member that is cut off is behind the backups without having lost anything
         return ()
     backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
-    is_decided = any(copy.is_settled or copy.comparison is not None for copy in backups)
-    if is_decided and not any(copy.is_missed for copy in backups):
+    is_declined_or_compared = any(copy.is_settled or copy.comparison is not None for copy in backups)
+    if is_declined_or_compared and not any(copy.is_missed for copy in backups):
         return ()
     return from_backup_target("data-lost")(facts)
 
@@ -67,7 +67,9 @@ def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:
 
 def backup_same_disk(facts: Facts) -> Iterator[Finding]:
     """Report that the only backups are on the disk of the member's data."""
-    if facts.backups and facts.machine is not None and facts.machine.shares_disk and facts.copy_health is None:
+    if facts.copy_health is not None:  # there is a second target
+        return
+    if facts.backups and facts.machine is not None and facts.machine.shares_disk:
         remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
 
