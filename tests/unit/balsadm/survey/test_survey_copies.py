@@ -70,6 +70,8 @@ SCREENS = {
     "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
     "former member": (FORMER, PAST, ESTABLISHED, Sign.LEFT),
     "copied here since": (file(0), replace(PAST, sampled=Sampled(lacks_every_key=True)), YOUNG, Sign.REPLACED),
+    "failed lookup": (file(2), replace(PAST, has_failed_lookup=True), ESTABLISHED, Sign.UNCHECKED),
+    "failed lookup of an old file": (file(90), replace(PAST, has_failed_lookup=True), ESTABLISHED, None),
     "newer data": (file(2), PAST, YOUNG, Sign.REPLACED),
 }
 
@@ -122,6 +124,13 @@ def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_his
 
     assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).is_missed
     assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).is_missed
+
+
+def test_a_snapshot_whose_lookup_has_failed_is_missed_only_if_a_key_proves_two_histories():
+    failed, theirs = replace(PAST, has_failed_lookup=True), shared().create("/jobs/", 1)
+
+    assert not related(file(2), theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED, failed).is_missed
+    assert related(file(2), theirs, shared().create("/new/", 9), ESTABLISHED, failed).is_missed
 
 
 def test_v2_keys_are_missed_after_a_restore_but_not_after_their_deletion_for_an_upgrade():

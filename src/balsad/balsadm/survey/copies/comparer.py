@@ -22,7 +22,7 @@ from balsad.balsadm.survey.copies.later_states import LaterStates
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import is_settled, relate
-from balsad.balsadm.survey.copies.screen import Screening, Sign
+from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -161,9 +161,9 @@ class Comparer:
     def _uncompared(self, copy: DataCopy, unknown: Unknown, screening: Screening) -> DataCopy:
         """Mark a copy whose keys could not be compared.
 
-        A directory that is suspect only because it is recent raises no alarm. It is named as skipped.
+        One that is a suspect only as a precaution raises no alarm. It is named as skipped.
         """
-        if screen.find_sign(copy, screening, self.current.data) is Sign.SET_ASIDE:
+        if screen.find_sign(copy, screening, self.current.data) in screen.PRECAUTIONS:
             self.search.skip(copy.name, unknown.reason)
             return copy
         return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)

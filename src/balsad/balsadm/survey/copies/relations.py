@@ -19,7 +19,7 @@ from __future__ import annotations
 from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
-from balsad.balsadm.survey.copies.screen import Screening, Sign, find_contradiction, find_sign, predates
+from balsad.balsadm.survey.copies.screen import PRECAUTIONS, Screening, find_contradiction, find_sign, predates
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_old, is_outdated
 
@@ -62,7 +62,7 @@ def is_covered(side: Side) -> bool:
 
 def _is_contained(copy: DataCopy, theirs: Side, screening: Screening, current: CurrentData) -> bool:
     """Whether the copy can be given up without a decision by the operator."""
-    if theirs.is_continued and find_sign(copy, screening, current) is Sign.SET_ASIDE:
+    if theirs.is_continued and find_sign(copy, screening, current) in PRECAUTIONS:
         return True  # it was compared only as a precaution, so its own keys count as deleted later
     if copy.kind is CopyKind.MEMBER and find_contradiction(screening, current.position) is not None:
         return False  # a member with another history cannot rejoin, whatever its keys are

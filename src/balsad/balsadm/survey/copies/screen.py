@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum, auto
+from typing import Final
 
 from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
@@ -34,6 +35,12 @@ class Sign(Enum):
     """The members got their data after the copy was written; or their data is new, and has no sampled key."""
     SET_ASIDE = auto()
     """It is a recent data directory. Putting an older one in its place leaves no other sign, not even in file times."""
+    UNCHECKED = auto()
+    """It is a recent snapshot whose sampled writes could not be looked up, so a sign may have been missed."""
+
+
+PRECAUTIONS: Final = (Sign.SET_ASIDE, Sign.UNCHECKED)
+"""These are no evidence of a break. They raise an alarm only if the keys then prove one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -42,6 +49,8 @@ class Screening:
 
     position: DataPosition
     sampled: Sampled = field(default_factory=Sampled)
+    has_failed_lookup: bool = False
+    """Whether `sampled` is incomplete, because a reading has failed."""
     has_other_entries: bool = False
     """Whether its log has an acknowledged write that the current log lacks."""
     is_confirmed: bool = False
@@ -67,9 +76,13 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
     is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
     if predates(copy, current) or is_unrecognized:
         return Sign.REPLACED
-    if copy.kind is not CopyKind.DIRECTORY or copy.is_damaged or is_leftover(copy, current.now):
+    if copy.is_damaged or is_leftover(copy, current.now):
         return None
-    return Sign.SET_ASIDE
+    if copy.kind is CopyKind.DIRECTORY:
+        return Sign.SET_ASIDE
+    if copy.kind is CopyKind.SNAPSHOT and screening.has_failed_lookup:  # it has no log to make up for that
+        return Sign.UNCHECKED
+    return None
 
 
 def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:

@@ -3,7 +3,7 @@
     1. The *sample*, the first and last few writes of the copy's db file, is looked up in the current data.
     2. Unless that has found the copy's last write, the two logs are compared, if both can be read.
 
-A reading that fails adds no evidence, and is reported as skipped.
+A reading that fails ends its `skipping` block, which records the reason for the report.
 """
 
 from __future__ import annotations
@@ -58,7 +58,9 @@ class Screener:
             is_decided = sampled.match is Match.DIFFERENT or sampled.has_last_write
             if not is_decided and self._lacks_surviving_put(read):
                 screening = replace(screening, sampled=Sampled(Match.DIFFERENT))
-        return screening
+            is_sample_unreadable = read.sample.revision is None
+            return replace(screening, has_failed_lookup=is_sample_unreadable)
+        return replace(screening, has_failed_lookup=True)
 
     def _lacks_surviving_put(self, read: ReadCopy) -> bool:
         """Whether it is a recent snapshot that lacks a put which the current data had at its revision. Raises Problem.
