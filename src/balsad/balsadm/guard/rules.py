@@ -240,6 +240,8 @@ def _space_blockers(inputs: RuleInputs, _about: str) -> Iterator[Reason]:
 
 def _find_fragmentation(inputs: RuleInputs) -> list[Decision]:
     for voter in inputs.facts.voters:
+        if not voter.in_use:  # not reported, as by etcd before 3.4
+            continue
         free = voter.size - voter.in_use
         is_fragmented = free > FREE_BYTES_MIN and free > FREE_SHARE_MIN * voter.size
         if voter.is_healthy and is_fragmented and not inputs.facts.is_full:

@@ -558,3 +558,7 @@ def test_of_two_members_with_different_schemes_the_healthy_one_is_right() -> Non
     finding, *_ = CHECKS["url-scheme"].run(replace(HEALTHY, members=(unstarted, healthy)))
 
     assert finding.remedy.endswith("member update 1 --peer-urls=http://10.0.0.31:2380")
+
+
+def test_a_member_that_does_not_report_its_used_size_is_not_fragmented():
+    assert diagnose(with_member(3, in_use=0), ["fragmented"]) == []

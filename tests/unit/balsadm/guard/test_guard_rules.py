@@ -100,6 +100,7 @@ def test_space_is_recovered_from_a_full_database_at_most_once_an_hour() -> None:
 def test_defragmentation_runs_only_if_it_frees_enough_space() -> None:
     assert decided(members(size=600 << 20, in_use=100 << 20)) == {"defragmentation"}
     assert decided(members(size=600 << 20, in_use=400 << 20)) == {}
+    assert decided(members(size=600 << 20, in_use=0)) == {}
     assert decided(members(size=200 << 20, in_use=10 << 20)) == {}
     large = replace(DEAD, members=(replace(HEALTHY[0], size=600 << 20, in_use=1), *DEAD.members[1:]))
     assert decided(large, minutes=1)["defragmentation"] == "unwell"

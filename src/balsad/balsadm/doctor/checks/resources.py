@@ -71,6 +71,8 @@ def _days_until_full(facts: Facts, member: MemberFacts) -> float | None:
 def fragmented(facts: Facts) -> Iterator[Finding]:
     """Report each large database of which more than half is free space."""
     for member in facts.responding:
+        if not member.in_use:  # not reported, as by etcd before 3.4
+            continue
         free = member.size - member.in_use
         if member.size > _FREE_BYTES_MIN and 2 * free > member.size:
             share = 100 * free // member.size
