@@ -33,8 +33,8 @@ def store(target, timeline, revision):
     ("address", "revision", "remedy"),
     [
         ("10.0.0.9:2379", 13, "balsadm protect"),
-        ("10.0.0.9:2379", 5, "balsadm restore latest"),
-        ("10.0.0.1:2379", 13, "balsadm restore latest"),
+        ("10.0.0.9:2379", 5, "balsadm recover"),
+        ("10.0.0.1:2379", 13, "balsadm recover"),
     ],
 )
 def test_a_cluster_with_all_its_own_writes_is_not_told_to_restore_those_of_another(address, revision, remedy):
