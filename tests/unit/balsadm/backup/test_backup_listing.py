@@ -86,6 +86,7 @@ def bucket(month):
     return Bucket(dict(month[0].files))
 
 
+@pytest.mark.long
 def test_expired_files_are_skipped_and_a_summary_stands_in_for_the_others(bucket, month):
     archive, history, exact = read(bucket, WINDOW)
     assert lacks_summary(archive, "c", history.current.segments)

@@ -62,6 +62,7 @@ def month() -> Files:
     return target.files
 
 
+@pytest.mark.long
 def test_the_health_of_a_month_of_backups_takes_a_listing_and_one_read(month: Files) -> None:
     target = Bucket(month)
     (history,) = load_catalog(Archive(target)).clusters()

@@ -69,6 +69,7 @@ def test_the_checked_fields_exist():
     assert all(hasattr(MemberHost, name) or hasattr(EtcdServer, name) for name in KIND_FIELDS - {"has_systemd"})
 
 
+@pytest.mark.long
 def test_no_script_runs_above_hosts():
     # `--kubernetes` reads the settings of the pods that it names.
     others = (item for item in nodes(*ABOVE) if item[0] != Path("invocation/pods.py"))
@@ -85,6 +86,7 @@ def test_scripts_are_not_kept_in_python_strings():
     assert places(item for item in texts if SHELL_TEXT.search(str(item[1].value))) == []
 
 
+@pytest.mark.long
 def test_hosts_has_no_import_cycle_and_its_model_imports_only_itself():
     graph = {f"balsad.balsadm.{'.'.join(path.with_suffix('').parts)}": set() for path, _ in nodes("hosts")}
     for path, node in nodes("hosts"):

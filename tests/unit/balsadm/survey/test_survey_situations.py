@@ -190,6 +190,7 @@ def test_no_action_risks_the_quorum_or_data_that_was_not_read(has_answers):
         assert has_answers or "--gone" not in action, "only the operator declares a host lost"
 
 
+@pytest.mark.long
 def test_every_finding_of_an_outage_can_be_printed():
     for states in itertools.combinations_with_replacement(STATES | OTHER_STATES, 3):
         for finding in diagnose(survey(*states), ["no-leader", "member-down"]):

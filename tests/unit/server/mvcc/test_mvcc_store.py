@@ -462,6 +462,7 @@ def test_compaction_runs_in_batches(store: Store) -> None:
 
 
 @pytest.mark.usefixtures("unfrozen_heap")
+@pytest.mark.long
 def test_gc_does_not_traverse_a_large_restored_store() -> None:
     """Nor do puts bring the table of its keys back into its sight; a small store is left to it."""
     backend = MemoryBackend()
