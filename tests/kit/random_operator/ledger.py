@@ -7,6 +7,7 @@ A write may be missing only if both hold:
 
 import math
 from base64 import b64decode
+from itertools import pairwise
 from typing import NamedTuple
 
 
@@ -42,8 +43,26 @@ class Claim(NamedTuple):
 
 
 NO_LOSS = Claim(1, 0)
+BUMP_MIN = 1_000_000
 DELETED = ("", 0)
 """The value and the lease of a `Write` that deletes its key."""
+
+
+def undecidable_keys(writes):
+    """The keys whose last write before a rebuild cannot be told from a write of the abandoned side.
+
+    After a compaction, only a write that both sides still have shows how far their common history reaches.
+    """
+    current = {write.key: write for write in writes}
+    keys, overwritten = set(), set()
+    for write, following in pairwise(writes):
+        if current[write.key] == write and (write.value, write.lease) != DELETED:
+            overwritten.clear()
+        else:
+            overwritten.add(write.key)
+        if following.revision - write.revision >= BUMP_MIN:
+            keys |= overwritten
+    return keys
 
 
 class Ledger:
@@ -116,12 +135,16 @@ class Ledger:
         unannounced = [write for write in lost if write not in self._announced]
         assert not unannounced, f"{name} has lost writes that no statement announced: {unannounced}"
 
-    def check_keys(self, stated, earlier_writes, revision):
-        """A plan must name exactly the keys that lose a write. It was made at `revision` or later."""
+    def check_keys(self, stated, earlier_writes, revision, own=frozenset()):
+        """A plan must name exactly the keys that lose a write. It was made at `revision` or later.
+
+        `own` are the stated keys that it calls lost. Of the others, it says that both sides may have changed them.
+        """
         lost = set(earlier_writes) - set(self.writes)
         omitted = [write for write in lost if write.revision <= revision and write.key not in stated]
         assert not omitted, f"the plan does not name the keys of these lost writes: {omitted}"
         changed = {write.key for write in lost | self._lost | self.unacknowledged}
+        changed |= undecidable_keys(earlier_writes) - own
         intact = [write for write in earlier_writes if write.key in stated - changed]
         assert not intact, f"the plan names keys that have lost nothing: {intact}"
 

@@ -347,7 +347,8 @@ class RandomOperator:
                 self.oracle.ledger.check_claims(claims, writes)
         if not task.strands_writes and not admits_unknown_keys(result.plan):
             keys = {encode(key) for stated in stated_keys(fields, WRITES) for key in stated.all}
-            self.oracle.ledger.check_keys(keys, writes, self.revision_before)
+            own = {encode(key) for stated in stated_keys(fields, WRITES) for key in stated.own}
+            self.oracle.ledger.check_keys(keys, writes, self.revision_before, own)
         for message in result.messages:
             for path in re.findall(r"/\S+/repairs/\S+\.db\b", message.text):
                 assert os.path.exists(path), f"exit code 0, but the backup {path} does not exist"

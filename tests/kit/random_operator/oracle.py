@@ -291,12 +291,20 @@ class Oracle:
                     self.call(address, "kv/put", 5, key=encode("app/probe"))
                 raise AssertionError(f"two clusters accept writes: {clusters}")
 
+    def _was_disrupted(self, before, after):
+        """A member that catches up from the leader's snapshot also replaces its db file."""
+        if after is None or (before.pid, before.address) != (after.pid, after.address):
+            return True
+        if before.db_inode == after.db_inode:
+            return False
+        return self.metric(after.address, "etcd_disk_backend_defrag_duration_seconds_count") > 0
+
     def check_quorum_kept(self, before, after):
         """Between two moments, balsadm must not have stopped or defragmented a member that the quorum needed."""
         running = before.voters & before.processes.keys()
         if len(running) < majority(len(before.voters)) or len(before.voters) < 3:
             return  # there was no quorum to lose, or none to spare
-        disrupted = {name for name in running if before.processes[name] != after.processes.get(name)}
+        disrupted = {name for name in running if self._was_disrupted(before.processes[name], after.processes.get(name))}
         voters = after.voters or before.voters
         assert not disrupted or len(running - disrupted) >= majority(len(voters)), (
             f"the quorum was lost: {sorted(disrupted)} stopped serving while only {sorted(running)} ran"

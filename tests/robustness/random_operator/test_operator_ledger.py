@@ -4,7 +4,7 @@ from contextlib import nullcontext
 
 import pytest
 
-from tests.kit.random_operator.ledger import DELETED, NO_LOSS, Claim, Ledger, ObjectChange, Write
+from tests.kit.random_operator.ledger import DELETED, NO_LOSS, Claim, Ledger, ObjectChange, Write, undecidable_keys
 from tests.kit.random_operator.oracle import encode
 from tests.kit.random_operator.statements import Message, claims_in
 
@@ -106,3 +106,11 @@ def test_a_user_may_be_missing_only_if_it_is_dispensable_and_announced(found, is
 
     with pytest.raises(AssertionError, match=violation) if violation else nullcontext():
         ledger.compare_objects("m1", found)
+
+
+def test_only_a_write_between_the_last_shared_one_and_a_rebuild_is_undecidable():
+    before = [Write("early", "1", 0, 2), Write("shared", "1", 0, 3), Write("late", "1", 0, 4)]
+
+    for revision, expected in ((5, set()), (10**9, {"late"})):
+        after = [Write("early", "2", 0, revision), Write("late", "2", 0, revision + 1)]
+        assert undecidable_keys(before + after) == expected

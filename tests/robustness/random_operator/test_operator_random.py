@@ -36,6 +36,7 @@ OUTAGE_SEEDS = {
     "lost-host": 7,
     "restore-drops-a-user": 10,
     "lost-majority-without-records": 12,
+    "snapshot-after-a-start": 16,
     "two-histories-with-authentication": 20,
     "password-missing-after-a-start": 50,
     "settings-lack-the-member-with-the-data": 66,
