@@ -338,7 +338,29 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
         "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
         "survey.write_loss.lost_writes": {
-            name: f"survey.write_loss.kept_data:{name}" for name in ("Kept", "KeptLog", "SnapshotMark")
+            "Kept": "survey.write_loss.kept_data:Kept",
+            "KeptLog": "survey.write_loss.kept_log:KeptLog",
+            "SnapshotMark": "survey.write_loss.snapshot_mark:SnapshotMark",
+        },
+        "survey.write_loss.kept_data": {
+            "KeptLog": "survey.write_loss.kept_log:KeptLog",
+            "KeptSnapshot": "survey.write_loss.kept_snapshot:KeptSnapshot",
+            "KeptCluster": "survey.write_loss.kept_cluster:KeptCluster",
+            **{
+                name: f"survey.write_loss.snapshot_mark:{name}"
+                for name in ("SnapshotMark", "LastRow", "continues_snapshot", "compare_auth", "compare_leases")
+            },
+        },
+        "operations.recover.new_data": {
+            name: f"operations.recover.db_metadata:{name}"
+            for name in (
+                "membership_in",
+                "members_and_zombies",
+                "storage_version",
+                "cluster_series",
+                "known_series",
+                "revision_of",
+            )
         },
         "survey.member_files.positions": {
             **{name: f"survey.member_files.histories:{name}" for name in ("has_same_history", "covers_every_quorum")},

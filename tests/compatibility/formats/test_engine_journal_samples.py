@@ -22,8 +22,8 @@ from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
-from balsad.balsadm.survey.write_loss.kept_data import SnapshotMark
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, LossKind, LostWrites
+from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 from balsad.balsadm.texts import Texts
 from tests.kit.samples import FORMAT_SAMPLES
 

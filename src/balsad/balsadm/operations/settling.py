@@ -17,11 +17,11 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
+from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
-from balsad.balsadm.survey.copies.relations import is_covered
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
@@ -68,7 +68,7 @@ def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) 
     if has_last_write(Screening(position=whole.position, sampled=sampled)):
         return True
     own_keys = search.or_unknown(lambda: read_keys(whole))
-    return isinstance(own_keys, KeySet) and is_covered(compare(keys, own_keys).theirs)
+    return isinstance(own_keys, KeySet) and may_have_only_expired_keys(compare(keys, own_keys).theirs)
 
 
 def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:

@@ -15,7 +15,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.recover.new_data import membership_in
+from balsad.balsadm.operations.recover.db_metadata import membership_in
 from balsad.balsadm.survey.member_files.stored_keys import read_member_keys, read_served_keys
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk

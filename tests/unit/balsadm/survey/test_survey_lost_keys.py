@@ -6,9 +6,14 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import KeptCluster, KeptLog, KeptSnapshot, SnapshotMark
-from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept, describe_loss, groups_to_compare
+from balsad.balsadm.survey.write_loss.compared_kept import ComparedKept
+from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
+from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import LossKind, LostWrites
+from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 from tests.kit.balsadm.key_histories import History
 
 MEMBER = DataPosition(

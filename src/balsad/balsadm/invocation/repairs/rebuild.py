@@ -23,8 +23,8 @@ from balsad.balsadm.invocation.repairs.damaged_data import salvage_member
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
-from balsad.balsadm.operations.recover.new_data import members_and_zombies
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving
 from balsad.balsadm.operations.recover.rebuild import RebuildPlanner
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal

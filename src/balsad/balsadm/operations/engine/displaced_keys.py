@@ -15,8 +15,9 @@ from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
+from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_data import Kept
-from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.errors import RequestError
 

@@ -11,7 +11,8 @@ Creating a new cluster
     distribution_procedure             or a product with a procedure of its own
     survivors, source_choice           choose the newest log, and verify that member's data
     source_report                      what the plan says about that member
-    cluster_plan, new_data, v2_data    the plan, and the members' new data
+    cluster_plan, db_metadata          the plan; what it needs to know about a db file
+    source_conversion                  makes the members' data, with new_data and v2_data
     succession                         its first revision, and its timeline in the backups
     new_cluster, kept_source           the steps; what they tell the data gate about the source
     rebuild_resumption                 the steps to repeat after an interruption

@@ -1,9 +1,13 @@
-"""Describes the source of a new cluster to the data gate, which compares each member's old data with it.
+"""Describes the source of a new cluster to the data gate, which refuses to lose writes that the plan has not announced.
 
-the source                               is read from
-a snapshot, or salvaged data             its mark in the plan, and the new db
-a survivor, before FETCH                 its host, because its log may still grow
-a survivor, after FETCH                  the copy of its data dir beside the journal
+The gate asks for the plan, again before it moves the old data aside, and after each interruption. A surviving member's
+data moves in the meantime, so each answer depends on the `_Stage`:
+
+    stage      `describe` reads          `lost_v2_keys` reads
+    SNAPSHOT   its summary in the plan   the v2 keys that were recorded with the new data
+    ON_HOST    the survivor's host       the survivor's host
+    COPIED     the local copy            the local copy
+    MADE       the local copy            the v2 keys that were recorded with the new data
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from dataclasses import replace
+from enum import Enum, auto
 
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
@@ -25,10 +30,22 @@ from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, s
 from balsad.balsadm.survey.member_files.histories import has_same_history
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file, look_up_on_host
-from balsad.balsadm.survey.write_loss.kept_data import Kept, KeptLog
+from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_snapshot, with_samples
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.server.storage import DataDir
+
+
+class _Stage(Enum):
+    SNAPSHOT = auto()
+    """The source is a snapshot or salvaged data. It never changes, so this is its only stage."""
+    ON_HOST = auto()
+    """The survivor may still run, and its log may grow."""
+    COPIED = auto()
+    """All members have stopped, and the survivor's data dir has been copied beside the journal."""
+    MADE = auto()
+    """The members' new data has been made from that copy."""
 
 
 class KeptSource:
@@ -44,27 +61,40 @@ class KeptSource:
     def _plan(self) -> ClusterPlan:
         return self._operation.plan
 
+    @property
+    def _stage(self) -> _Stage:
+        if not self._plan.is_from_survivor:
+            return _Stage.SNAPSHOT
+        if RebuildStep.FETCH not in self._journal.done:
+            return _Stage.ON_HOST
+        return _Stage.MADE if RebuildStep.MAKE in self._journal.done else _Stage.COPIED
+
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         """Return the data that survives, with the evidence of how each member's data relates to it."""
-        plan = self._plan
-        if not plan.is_from_survivor:
-            return examine_snapshot(plan.mark, hosts, positions)
-        if RebuildStep.FETCH in self._journal.done:
-            db = DataDir(self._journal.path(COPY)).db
-            return with_samples(
-                KeptLog(self._copied_log()), hosts, positions, lambda sample: look_up_in_file(sample, db)
-            )
-        source = self._expected_source(positions)
+        if self._stage is _Stage.SNAPSHOT:
+            return examine_snapshot(self._plan.mark, hosts, positions)
+        if self._stage is _Stage.ON_HOST:
+            return self._describe_on_host(hosts, positions)
+        db = DataDir(self._journal.path(COPY)).db
+        return with_samples(KeptLog(self._copied_log()), hosts, positions, lambda sample: look_up_in_file(sample, db))
+
+    def _describe_on_host(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
+        plan, source = self._plan, self._expected_source(positions)
+        host = plan.host_of(source.name)
         if any(log.cluster_id == source.cluster_id and log.end > source.end for log in positions):
             # While clients write, the log that was read last is the longest. Only what the source still lacks is lost.
-            (again,) = read_positions([plan.host_of(source.name)], or_ask=self._cluster)
+            (again,) = read_positions([host], or_ask=self._cluster)
             source = again if again.has_log else source
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
-        return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, plan.host_of(source.name)))
+        return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, host))
 
     def read_keys(self) -> KeySet:
-        """Read all keys of the source."""
+        """Read all keys of the source: from the new db, or from the survivor's host if that db is missing or outdated.
+
+        The stage does not show which, because the planner may make the db early, and a member may be restarted later.
+        """
         plan = self._plan
+        # Once PLACE has begun, the survivor's host may already have the new cluster's data.
         source_has_old_data = plan.is_from_survivor and RebuildStep.PLACE not in self._journal.begun
         if source_has_old_data and not self.is_db_current():
             return read_source_keys(self._cluster, plan.host_of(plan.source))
@@ -73,22 +103,23 @@ class KeptSource:
 
     def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
         """Return the members that have keys of the v2 API which the new cluster does not get."""
-        plan, done = self._plan, self._journal.done
+        plan, stage = self._plan, self._stage
         if not supports_v2(plan.former_version):
             return []
-        if not plan.is_from_survivor:
+        if stage is _Stage.SNAPSHOT:
             return self._v2.losses(hosts, positions, read_kept(self._journal.directory), log=None)
 
-        if RebuildStep.MAKE in done:
+        if stage is _Stage.MADE:
             source, kept = self._copied_log(), read_kept(self._journal.directory)
             is_whole_tree = plan.keeps_v2
-        elif RebuildStep.FETCH in done:
+        elif stage is _Stage.COPIED:
             source, kept = self._copied_log(), read_v2(self._journal.path(COPY))
             is_whole_tree = kept.is_complete
         else:
             source = self._expected_source(positions)
             kept = self._v2.read(plan.host_of(source.name), source)
             is_whole_tree = kept.is_complete
+        # If all v2 keys of the source are kept, the members whose logs are behind its own need no comparison.
         return self._v2.losses(hosts, positions, kept, log=source if is_whole_tree else None)
 
     def is_db_current(self) -> bool:
@@ -98,13 +129,19 @@ class KeptSource:
             return False
         (log,) = read_positions([plan.host_of(plan.source)])
         copy = self._copied_log()
-        if not log.has_log or log.end != copy.end or copy.end != plan.applied_log:
-            return False
+        if copy.end != plan.applied_log:
+            return False  # the db was made from an earlier copy
+        if not log.has_log or log.end != copy.end:
+            return False  # the member has run since the copy, or its log can no longer rule that out
+        # Equal ends do not prove equal data: the log or the db file may have been replaced.
         return has_same_history(copy, log) and log.db_revision <= copy.revision
 
     def newer_logs(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
-        """Return the logs on these hosts that could be the source, and have writes that the copy lacks."""
-        if self._plan.is_fixed:
+        """Return the logs on these hosts that could be the source, and have writes that the copy lacks.
+
+        A member without a readable log cannot be the source. If its db file is ahead, the data gate states that loss.
+        """
+        if self._plan.is_fixed:  # the operator has named the source with --from
             hosts = [host for host in hosts if host.name == self._plan.source]
         copy = self._copied_log()
         logs = read_positions(hosts, or_ask=self._cluster)

@@ -59,9 +59,9 @@ class MemberPlanner:
         `script_dir`: the directory of --print. The host need not be reachable then, so it is not checked.
         """
         old, others = self.old, self.others
-        is_listed = bool(old.member.ID)
+        is_listed = old.member.ID != NOT_LISTED
         if not is_listed and is_host_specific(self._peer_url):
-            require_reachable_peer_urls(others)
+            require_reachable_peer_urls(others)  # a member on another host could not reach peers at localhost
 
         host = self._find_host(is_for_script=bool(script_dir))
         refuse_host_of_another(host, old, others)
@@ -72,6 +72,7 @@ class MemberPlanner:
         plan = MemberPlan(
             member=old.name,
             old_id=old_id,
+            # An additional voter would raise the quorum before it can vote, so it joins as a learner.
             is_learner=old.member.isLearner or old_id == NOT_LISTED,
             host=host,
             stamp=journal.stamp,

@@ -10,6 +10,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption
+from balsad.balsadm.operations.recover.member_plan import NOT_LISTED
 from balsad.balsadm.survey.member_search.member_hosts import select_member
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.client.messages import Member
@@ -18,10 +19,11 @@ from balsad.client.messages import Member
 def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> tuple[MemberStatus, list[MemberStatus]]:
     """Return the member with this name or ID, and all others. Raises Problem if it cannot be replaced safely.
 
-    With a `peer_url`, the name may be one that the cluster does not list. That member has no ID.
+    `peer_url` is that of --peer-url, and empty without the flag. With it, the name may be one that the cluster does not
+    list, for example after `etcdctl member remove`. The result is then a placeholder, whose ID is `NOT_LISTED`.
     """
     if peer_url and not any(has_name_or_id(listed, name) for listed in seen):
-        member = MemberStatus(Member(name=name), error="-")
+        member = MemberStatus(Member(ID=NOT_LISTED, name=name), error="-")
     else:
         member = select_member(seen, name)
     others = [other for other in seen if other is not member]
@@ -43,6 +45,7 @@ def has_name_or_id(member: MemberStatus, text: str) -> bool:
 
 
 def is_nameless_at(member: MemberStatus, peer_url: str) -> bool:
+    """Whether it was added at this URL, and has never started: a member publishes its name at its first start."""
     return not member.member.name and peer_url in member.member.peerURLs
 
 

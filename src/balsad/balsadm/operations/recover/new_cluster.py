@@ -35,13 +35,7 @@ from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import program
-from balsad.balsadm.operations.recover.cluster_plan import (
-    ClusterPlan,
-    RebuildStep,
-    SourceFile,
-    make_data,
-    with_applied_log,
-)
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
 from balsad.balsadm.operations.recover.kept_source import KeptSource, planned_first
 from balsad.balsadm.operations.recover.new_data import (
@@ -49,6 +43,7 @@ from balsad.balsadm.operations.recover.new_data import (
 )
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.rebuild_resumption import command_to_start_over, steps_to_repeat
+from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, is_damage, survey
 from balsad.balsadm.operations.recover.v2_data import (

@@ -17,23 +17,17 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import REFUSED, Problem, reason
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.history.verifier import trim
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.recover.db_metadata import lock_leases
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
-from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
-from balsad.balsadm.survey.member_files.positions import stored_members
-from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.server.membership import Version
-from balsad.server.offline.db_file import last_revision, open_view, store_revision
-from balsad.server.offline.db_store import FileBuckets, open_buckets
+from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.new_member import found_cluster, rewrite_db, verify_member, write_log
 from balsad.server.offline.restore import RestoreOptions
@@ -41,73 +35,10 @@ from balsad.server.offline.scan_disk import SECTOR_BYTES, ScanDisk, ScratchDisk
 from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
 from balsad.server.storage import Backend, DataDir, StorageError, schema
-from balsad.server.storage.bolt import View
 
 _HASH_BYTES: Final = 32
 NEW_DB: Final = "new.db"
 """The name of the members' db file in the directory of the operation."""
-
-
-# ---- reading a db file
-
-
-def membership_in(path: str) -> Membership:
-    """Read the members of a db file or a snapshot, without zombies. Raises Problem."""
-    return members_and_zombies(path)[0]
-
-
-def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
-    """Read a db file's members, and its zombies: listed members that Raft has removed. Raises Problem."""
-    try:
-        with open_view(path) as view:
-            stored = stored_members(view)
-    except (OpsError, ValueError, KeyError, TypeError) as error:
-        raise Problem("does-not-restore", code=REFUSED, member=path, reason=str(error)) from error
-    members = tuple(member for member in stored.members if member.name)
-    return Membership(index=stored.index, members=members, source=path), [old for old in stored.zombies if old.name]
-
-
-def storage_version(path: str) -> str:
-    """Return the oldest release that opens a verified db file. Any release opens a file from before 3.6."""
-    with open_buckets(path) as buckets:
-        return schema.read_storage_version(buckets) or "3.0"
-
-
-def cluster_series(view: View) -> str | None:
-    """Read the cluster version in a db file, such as "3.5". Returns None if the members had not agreed on one."""
-    stored = FileBuckets("", view).get(schema.CLUSTER, schema.CLUSTER_VERSION)
-    if stored is None:
-        return None
-    series = series_of(stored.decode("latin-1"))
-    return series_name(series) if series > (3, 0) else None  # a cluster has 3.0 until all members have started
-
-
-def known_series(hosts: Sequence[MemberHost]) -> list[str]:
-    """Return the cluster versions in the members' data. Missing or damaged data adds none."""
-
-    def read(host: MemberHost) -> str | None:
-        try:
-            return read_db(host, cluster_series)
-        except Problem:  # Damaged data is a reason for a rebuild, and must not prevent it.
-            return None
-
-    return [series for series in on_all(hosts, read) if series]
-
-
-def revision_of(path: str) -> int:
-    """Return the revision at which a member would serve a verified db file."""
-    with open_view(path) as view:
-        return max(1, store_revision(view))
-
-
-def lock_leases(path: str) -> list[bytes]:
-    """Return the IDs of the leases in a db file that are balsadm's locks."""
-    first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
-    with open_buckets(path) as buckets:
-        return [key for key, _ in buckets.scan(schema.LEASE, first, end)]
-
-
-# ---- writing the new data
 
 
 def remove_locks(path: str) -> None:
@@ -136,6 +67,8 @@ def revision_bump(revision: int, reached: int) -> int:
     """Return the whole billions to add to a source's revision, at least one.
 
     The result is over half a billion above `reached`, because the old cluster may have exceeded that unnoticed.
+
+    For example, a source at 500 gets one billion; if the old cluster has reached 1,000,000,900, it gets two.
     """
     missing = reached + REVISIONS_AHEAD // 2 - revision
     billions = max(1, missing // REVISIONS_AHEAD + 1)
@@ -162,7 +95,8 @@ def write_archives(
 ) -> NewData:
     """Turn a verified db file into that of a new cluster, and write an archive for each host. Raises Problem.
 
-    `reached` is the highest revision that the old cluster is known to have had.
+    `reached` is the highest revision that the old cluster is known to have had. etcd derives the new IDs from `token`.
+    Without `includes_db`, the archives only refer to the db, which the caller sends to the hosts separately.
     """
     members, disk = {host.name: host.peer_urls for host in hosts}, ScratchDisk()
     remove_locks(db)

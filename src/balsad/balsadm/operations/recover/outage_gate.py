@@ -21,7 +21,7 @@ _EMPTY_REVISION: Final = 1
 def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
     """Raise Problem if the cluster has a quorum. From now on, `cluster` skips the members that have restarted empty."""
     endpoints = cluster.client.endpoints
-    if session.recorded_id:
+    if session.recorded_id:  # only the recorded cluster ID can tell a new cluster from the old one
         emptied = find_emptied_members(session, cluster, cluster.memberships(endpoints))
         cluster.follow([endpoint for endpoint in endpoints if endpoint not in emptied])
     # `has_quorum` waits for an election, which is worth the time only if one can succeed.

@@ -1,6 +1,6 @@
 """Plans a new cluster for `recover quorum`, `recover reset`, `recover data` and `restore`. Changes nothing.
 
-    members   --members, or the roster
+    members   --members, or the *roster*: the list that the running members, their files and balsadm's records yield
     hosts     all of them are stopped, except those of --gone
     source    `from_survivor`, `from_damaged_data` or `from_snapshot`
 
@@ -34,8 +34,8 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, SourceFile, make_data, with_applied_log
-from balsad.balsadm.operations.recover.new_data import known_series
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.db_metadata import known_series
 from balsad.balsadm.operations.recover.outage_gate import (
     find_emptied_members,
     quorum_refusal,
@@ -47,6 +47,7 @@ from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFi
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.source_choice import SourceVerifier, VerifiedSource
+from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import reached_revision, revisions_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, NoSurvivor, choose
@@ -92,7 +93,8 @@ class RebuildPlanner:
             yield self._check_again(prepared)
 
     def _prepare(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
-        plan = self.access.retry_with_files(choose_source)
+        """Make the first plan, and warn if the members that are not stopped could form a quorum of their own."""
+        plan = self.access.retry_with_files(choose_source)  # it may need the files of running pods
         self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
         is_majority_gone = len(plan.gone) >= quorum_of(len(self.find_members().known.members))
         if is_majority_gone or self._finder.unlisted_majority(plan.hosts):
@@ -136,7 +138,7 @@ class RebuildPlanner:
         """Plan a cluster with the data of the member in --from, or else of the one with the newest log."""
         found, wanted = self.find_members(), self.request.source_member
         known = found.known
-        self._ask_all_members(known)
+        self._require_outage_at_all_members(known)
         self._refuse_expired_certificates(known)
         plan = self._plan_hosts(found)
         if not wanted:
@@ -151,11 +153,11 @@ class RebuildPlanner:
             raise
         source = SourceVerifier(self.cluster, self.journal, known, plan.hosts).first_intact(logs, best, wanted)
         if not wanted:
-            self._check_own_choice(source.log, plan, known)
+            self._check_automatic_choice(source.log, plan, known)
         SourceReport(self.session, self.output, self.request, self.is_start_enough).report(plan, source)
         return self._with_survivor_data(plan, source)
 
-    def _check_own_choice(self, chosen: DataPosition, plan: ClusterPlan, known: Membership) -> None:
+    def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, known: Membership) -> None:
         """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
         self.session.check_cluster(f"{chosen.cluster_id:x}")
         if not self.request.names_members:
@@ -190,11 +192,12 @@ class RebuildPlanner:
     def from_damaged_data(self) -> ClusterPlan:
         """Plan a cluster with what can be salvaged of one member's files."""
         found = self.find_members()
-        self._ask_all_members(found.known)
+        self._require_outage_at_all_members(found.known)
         self._refuse_expired_certificates(found.known)
         return self._with_salvaged_data(self._plan_hosts(found))
 
     def _with_salvaged_data(self, plan: ClusterPlan) -> ClusterPlan:
+        """Make the new data from the damaged files of the member in --from, or of the only member."""
         wanted, names = self.request.source_member, [host.name for host in plan.hosts]
         if not wanted and len(names) > 1:
             raise Problem("salvage-which", code=USAGE, known=", ".join(names))
@@ -222,7 +225,7 @@ class RebuildPlanner:
 
     # ---- for every source
 
-    def _ask_all_members(self, known: Membership) -> None:
+    def _require_outage_at_all_members(self, known: Membership) -> None:
         """For a repair that needs an outage: add all members to the client's endpoints, and refuse if they serve."""
         urls = unasked_urls(self.cluster, known.members)
         if urls and self._action.needs_outage:
@@ -272,7 +275,7 @@ class RebuildPlanner:
             if member.name in self._action.gone:
                 gone.append(member if member.client_urls else self._finder.as_recorded(member))
         unlisted = self._finder.unlisted_majority(hosts)
-        if unlisted and self._finder.serving_lists:
+        if unlisted and self._finder.serving_lists:  # the old cluster serves, and --members would not stop it
             require_silent(self.cluster, unlisted)
         return tuple(dict.fromkeys([*gone, *unlisted]))
 

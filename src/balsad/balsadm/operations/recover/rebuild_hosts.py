@@ -2,6 +2,9 @@
 
 An old member that is overlooked may have the newest data, or keep serving old data beside the new cluster. So each one
 must be reached, unless the operator has declared it lost with --gone.
+
+The *roster* is the member list that the running members, their files and balsadm's records yield together. With
+--members, the operator gives the list instead, for example to restore onto new hosts.
 """
 
 from __future__ import annotations
@@ -75,6 +78,7 @@ class HostFinder:
             _, first_failure = roster.unexamined[0]
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
+        # A fix by hand can drop a server from the member list and leave it running with its data.
         others = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
         added = {member.name: member for member in others if member.name not in known.names}
         members = sorted((*known.members, *added.values()), key=lambda member: member.name)
@@ -89,6 +93,7 @@ class HostFinder:
         return []
 
     def _refuse_gone_that_responds(self, known: Membership, roster: Roster) -> None:
+        """Refuse --gone for a member that still responds. It would not be stopped, and its data would be ignored."""
         for response in roster.responses:
             name = _name_of_responder(response, known.members)
             if response.cluster_id == known.cluster_id and name in self.request.action.gone:
@@ -109,7 +114,10 @@ class HostFinder:
         return self.cluster.memberships(self.cluster.serving(self.cluster.client.endpoints))
 
     def unlisted_majority(self, hosts: Sequence[MemberHost]) -> list[KnownMember]:
-        """Return the old voters that are on none of these hosts, if they could form a quorum by themselves."""
+        """Return the old voters that are on none of these hosts, if they could form a quorum by themselves.
+
+        If --members names only new hosts, for example, the whole old cluster could keep serving beside the new one.
+        """
         if not self.request.names_members:
             return []
         member_lists = [*self.serving_lists, *self.session.recorded[-1:]]

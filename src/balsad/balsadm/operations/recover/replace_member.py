@@ -17,6 +17,7 @@ from __future__ import annotations
 import shlex
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import replace
+from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.backup.member_snapshot import save_snapshot
@@ -40,6 +41,20 @@ from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 BACKUP: Final = "before.db"
 _NO_MEMBER: Final = 0
 _LEGACY_SEED: Final = "seed.db"
+
+
+class MemberStep(StrEnum):
+    """The steps, with the IDs that journals store."""
+
+    BACK_UP = "save-backup"
+    STOP = "stop-member"
+    EXCHANGE = "exchange"
+    ADD = "add-member"
+    MAKE = "make-data"
+    PRINT = "print-data"
+    PLACE = "place-data"
+    PROMOTE = "promote"
+    COMPARE = "compare"
 
 
 class ReplaceMember(Operation[MemberPlan]):
@@ -71,7 +86,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def displacement(self) -> Displacement | None:
         plan = self.plan
-        if plan.script_dir or "place-data" in self.journal.done:
+        if plan.script_dir or MemberStep.PLACE in self.journal.done:
             return None
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
@@ -102,24 +117,24 @@ class ReplaceMember(Operation[MemberPlan]):
         places = {"member": plan.member}
         backup = self.journal.path(BACKUP)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
-        back_up = Step("save-backup", self._back_up, {"path": backup}, saves=backup)
-        exchange = Step("exchange" if plan.was_listed else "add-member", self._exchange, places)
-        make = Step("make-data", self._make_data, places)
+        back_up = Step(MemberStep.BACK_UP, self._back_up, {"path": backup}, saves=backup)
+        exchange = Step(MemberStep.EXCHANGE if plan.was_listed else MemberStep.ADD, self._exchange, places)
+        make = Step(MemberStep.MAKE, self._make_data, places)
         if plan.script_dir:  # the operator stops and starts the member
             write = Step(
-                "print-data",
+                MemberStep.PRINT,
                 lambda: host.write_files(self._archive, plan.script_dir),
                 places | {"path": plan.script_dir},
             )
             return [back_up, replace(exchange, disrupts=disruption), make, write]
 
         steps = [back_up] if self._needs_backup() else []
-        steps.append(Step("stop-member", self._stop, places | {"host": host.place}, disruption))
+        steps.append(Step(MemberStep.STOP, self._stop, places | {"host": host.place}, disruption))
         steps += [exchange, make]
-        steps.append(Step("place-data", self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)))
+        steps.append(Step(MemberStep.PLACE, self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)))
         if not plan.was_listed:
-            steps.append(Step("promote", self._promote, places))
-        steps.append(Step("compare", self._compare, places))
+            steps.append(Step(MemberStep.PROMOTE, self._promote, places))
+        steps.append(Step(MemberStep.COMPARE, self._compare, places))
         return steps
 
     def outcome(self) -> Outcome:
@@ -134,8 +149,8 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _needs_backup(self) -> bool:
         """Whether a write may be lost. Once the first step has begun, the journal decides, so that the steps stay."""
-        if "save-backup" in self.journal.begun or "stop-member" in self.journal.begun:
-            return "save-backup" in self.journal.begun
+        if MemberStep.BACK_UP in self.journal.begun or MemberStep.STOP in self.journal.begun:
+            return MemberStep.BACK_UP in self.journal.begun
         return not rules_out_loss(self.journal)
 
     # ---- the steps

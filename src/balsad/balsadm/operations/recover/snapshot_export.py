@@ -17,7 +17,8 @@ from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import new_private_file
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.operations.recover.new_data import lock_leases, revision_bump
+from balsad.balsadm.operations.recover.db_metadata import lock_leases
+from balsad.balsadm.operations.recover.new_data import revision_bump
 from balsad.balsadm.output.progress import stage
 from balsad.server.offline.db_file import check_pages, open_view, store_revision
 from balsad.server.offline.errors import OpsError

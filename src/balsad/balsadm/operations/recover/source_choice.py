@@ -24,7 +24,7 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.recover.new_data import storage_version
+from balsad.balsadm.operations.recover.db_metadata import storage_version
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, db_of, is_damage
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.client.messages import Member

@@ -38,9 +38,8 @@ class SourceReport:
 
     def _mention_newer_backups(self, log: DataPosition) -> None:
         """Warn if the backups have a higher revision than the survivor."""
-        if (
-            self.session.connection.cluster is None or not log.revision
-        ):  # no backups, or no db file to compare them with
+        has_cluster_file = self.session.connection.cluster is not None  # it names the backup target
+        if not has_cluster_file or not log.has_known_revision:
             return
         try:
             saved = stored_revision(BackupSettings(self.session, {}))

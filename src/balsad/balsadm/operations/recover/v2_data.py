@@ -17,7 +17,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
-from balsad.balsadm.operations.recover.new_data import known_series
+from balsad.balsadm.operations.recover.db_metadata import known_series
 from balsad.balsadm.survey.member_files.histories import has_same_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss

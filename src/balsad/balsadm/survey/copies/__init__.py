@@ -7,9 +7,10 @@ reading.py          reads servers, old data directories and snapshots; backups.p
 packed.py           decides which compressed snapshots are opened
 damaged_members.py  decides which damaged members are salvaged on trial
 current.py          reads the data with which the copies are compared
-comparer.py         takes each copy through the next three
+comparer.py         takes each copy through the modules below
 screen.py           decides which copies are compared; pure. screener.py reads for it
+log_evidence.py     the part of that decision that rests on Raft logs; pure
 later_states.py     saves the comparison of a history's earlier copies
-relations.py        decides what a comparison means; pure
+relations.py        decides what a comparison means, with containment.py and unrelated.py; pure
 choices.py          this machine's record of the copies that the operator has declined or merged
 """

@@ -110,6 +110,7 @@ class Comparer:
         if isinstance(keys, Unknown) and host is not None:  # another cluster may have other users
             keys = search.or_unknown(lambda: reading.read_keys(ReadCopy(copy, host, position)))
         copy = replace(copy, revision=rival.revision, is_running=True)
+        # No logs were compared, so nothing shows that the cluster has had its v2 keys.
         return self._relate_by_keys(copy, keys, Screening(position=position, has_unconfirmed_v2=True))
 
     def relate_backup(self, backup: BackupCopy) -> DataCopy:
@@ -161,7 +162,8 @@ class Comparer:
     def _uncompared(self, copy: DataCopy, unknown: Unknown, screening: Screening) -> DataCopy:
         """Mark a copy whose keys could not be compared.
 
-        One that is a suspect only as a precaution raises no alarm. It is named as skipped.
+        It becomes UNKNOWN, which raises an alarm. But a recent copy of a data directory, for example, is compared
+        without any evidence of a loss. Such a copy stays CONTAINED, and the report names it as skipped.
         """
         if screen.find_sign(copy, screening, self.current.data) in screen.PRECAUTIONS:
             self.search.skip(copy.name, unknown.reason)

@@ -20,6 +20,7 @@ from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.comparer import Comparer
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
+from balsad.balsadm.survey.copies.log_evidence import count_discarded
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
@@ -35,7 +36,12 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, 
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    if _is_usual_outage(search) and not _screen_failed_members(search):
+    skips_search = False
+    if _is_usual_outage(search):
+        current = Current.find(search) if search.found else None
+        _record_discarded(search, current)
+        skips_search = current is None or not _may_lack_writes(search, current)
+    if skips_search:
         copies = [read.copy for read in search.found]  # a search would only delay the repair
     else:
         search.read_other_copies()
@@ -76,11 +82,9 @@ def _is_usual_outage(search: CopySearch) -> bool:
     return len(search.case.having(Condition.SERVING)) < len(facts.members)
 
 
-def _screen_failed_members(search: CopySearch) -> bool:
-    """Record the failed members' discarded writes, and return whether one may have writes that the cluster lacks."""
-    current = Current.find(search) if search.found else None
-    _record_discarded(search, current)
-    return current is not None and any(Screener(search, current).find_suspicion(read) for read in search.found)
+def _may_lack_writes(search: CopySearch, current: Current) -> bool:
+    """Whether a cheap reading suggests that a failed member has writes which the cluster lacks."""
+    return any(Screener(search, current).find_suspicion(read) for read in search.found)
 
 
 def _relate_all(search: CopySearch, scratch: ExitStack) -> list[DataCopy]:
@@ -121,7 +125,7 @@ def _record_discarded(search: CopySearch, current: Current | None) -> None:
         logs.append(current.log)
     counts = {}
     for log in logs:
-        if count := screen.count_discarded(log, logs):
+        if count := count_discarded(log, logs):
             counts[log.name] = count
     search.facts = replace(search.facts, discarded_writes=counts)
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.survey.copies import reading, screen
+from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
+from balsad.balsadm.survey.copies.log_evidence import is_log_continued
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.copies.relations import is_covered
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
@@ -34,10 +35,11 @@ class LaterStates:
         for later in self._recorded:
             if read.copy.is_server and not later.copy.is_server:
                 continue  # a server needs a repair of its own
+            # A leftover is a file that was last written over a week ago.
             if is_leftover(later.copy, self._now) and not is_leftover(read.copy, self._now):
                 continue  # the old file may be of an earlier installation, which a compaction can hide
             with self._search.skipping(later.copy.name):
-                if self._has_continued(later, read):
+                if self._is_later_state(later, read):
                     return later.copy
         return None
 
@@ -56,12 +58,12 @@ class LaterStates:
             self._keys[name] = self._search.or_unknown(lambda: reading.read_keys(read))
         return self._keys[name]
 
-    def _has_continued(self, later: ReadCopy, read: ReadCopy) -> bool:
+    def _is_later_state(self, later: ReadCopy, read: ReadCopy) -> bool:
         """Whether `later` is a later state of `read`. Raises Problem."""
         screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
         if not screen.may_be_earlier_state(screening, later.position):
             return False
-        if screen.has_last_write(screening) or screen.is_log_continued(read.position, later.position):
+        if screen.has_last_write(screening) or is_log_continued(read.position, later.position):
             return True
 
         # Its last write may have been compacted in `later`, so only all keys can decide.
@@ -71,7 +73,7 @@ class LaterStates:
         side = compare(later_keys, keys).theirs
         if read.copy.kind is CopyKind.SNAPSHOT:
             return side.is_continued  # a cluster keeps running after a snapshot, and deletes some of its keys
-        return is_covered(side)  # a history may have ended in this directory, so its own keys count
+        return may_have_only_expired_keys(side)  # a history may have ended in this directory, so its own keys count
 
 
 def _holds_for_earlier_states(copy: DataCopy) -> bool:
@@ -79,9 +81,9 @@ def _holds_for_earlier_states(copy: DataCopy) -> bool:
     if copy.continued_by:  # the copy from which it has its result is already recorded
         return False
     if copy.is_damaged or not copy.is_trusted:
-        return False
+        return False  # it must not hide an intact copy, or one that no other user could have written
     if copy.comparison is None:
-        return copy.is_settled
+        return copy.is_settled  # if it was declined or is too old to matter, so are its earlier states
     if copy.relation is Relation.CONTAINED:
         # A copy of another history may be contained because it has deleted keys that an earlier one still has.
         return copy.comparison.theirs.is_continued

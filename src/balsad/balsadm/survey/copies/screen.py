@@ -8,11 +8,11 @@ and relations.py decides the result. screener.py reads the evidence.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from typing import Final
 
-from balsad.balsadm.cluster.verdict import Health, quorum_of
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, have_one_revision_count
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -49,6 +49,7 @@ class Screening:
 
     position: DataPosition
     sampled: Sampled = field(default_factory=Sampled)
+    """What the current data has of the first and last few writes of the copy's db file."""
     has_failed_lookup: bool = False
     """Whether `sampled` is incomplete, because a reading has failed."""
     has_other_entries: bool = False
@@ -65,7 +66,10 @@ class Screening:
 
 
 def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
-    """Return the strongest reason to compare a copy; None if there is none."""
+    """Return the strongest reason to compare a copy; None if there is none.
+
+    The order is that of `Sign`. The PRECAUTIONS must stay last: callers take them to mean that no other sign applies.
+    """
     if sign := find_contradiction(screening, current.position):
         return sign
     if screening.is_cleared:  # the other signs are circumstantial
@@ -77,7 +81,7 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
     if predates(copy, current) or is_unrecognized:
         return Sign.REPLACED
     if copy.is_damaged or is_leftover(copy, current.now):
-        return None
+        return None  # a mere precaution is not worth a salvage, or the transfer of a file that is over a week old
     if copy.kind is CopyKind.DIRECTORY:
         return Sign.SET_ASIDE
     if copy.kind is CopyKind.SNAPSHOT and screening.has_failed_lookup:  # it has no log to make up for that
@@ -122,13 +126,6 @@ def has_last_write(screening: Screening) -> bool:
     return screening.sampled.has_last_write and not screening.position.unapplied_indexes
 
 
-def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
-    """Whether another log has the last write of this one."""
-    if not position.writes or position.is_log_truncated or compare_logs(position, later) is not Match.SAME:
-        return False
-    return has_entries(later, position, [max(position.writes)])
-
-
 def predates(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
     if current.origin is None:
@@ -140,80 +137,3 @@ def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:
     """Whether voters of the copy have left, and at most one remains."""
     remaining = position.voters & later.voters
     return remaining != position.voters and len(remaining) <= 1
-
-
-# ---- logs
-
-
-def with_log_evidence(
-    screening: Screening, kind: CopyKind, current: DataPosition, found_logs: Sequence[DataPosition]
-) -> Screening:
-    """Look up in the `current` log those writes of a copy that its sample has not confirmed."""
-    position, sampled = screening.position, screening.sampled
-    if has_last_request(current, position):
-        screening = replace(screening, has_unconfirmed_v2=False)
-    if screening.is_confirmed:
-        return screening
-
-    shares_log = not position.is_log_truncated and compare_logs(current, position) is Match.SAME
-    if shares_log and kind is CopyKind.MEMBER and sampled.match is Match.DIFFERENT:
-        # The same requests with another result are corruption, not a break. The members' hashes show that.
-        screening = replace(screening, sampled=Sampled(Match.SAME))
-
-    unconfirmed = unapplied_writes(position, [current, *found_logs])
-    if not sampled.has_last_write:
-        unconfirmed += writes_after_fork(current, position)
-    has_same_beginning = shares_log or sampled.has_last_write
-    return replace(
-        screening,
-        has_other_entries=lacks_entries(current, position, unconfirmed),
-        is_confirmed=has_same_beginning and has_entries(current, position, unconfirmed),
-    )
-
-
-def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:
-    """List the indexes of the acknowledged writes that a log has, and its db file lacks.
-
-    The commit index on a disk lags behind, so a later write counts if a quorum of `logs` has it.
-    """
-
-    def is_on_quorum(index: int) -> bool:
-        if any(log.discarded.get(index) == position.checksums[index] for log in logs):
-            return True  # --force-new-cluster has cut it from another log, so it may have been acknowledged
-        holders = {log.member_id for log in logs if log.checksums.get(index) == position.checksums[index]}
-        return bool(position.voters) and len(holders) >= quorum_of(len(position.voters))
-
-    return [index for index in position.unapplied_indexes if index <= position.commit or is_on_quorum(index)]
-
-
-def count_discarded(position: DataPosition, logs: Sequence[DataPosition]) -> int:
-    """Count the writes that --force-new-cluster has cut from a log, and that no other log has."""
-    count = 0
-    for index, checksum in position.discarded.items():
-        if not any(log.checksums.get(index) == checksum for log in logs):
-            count += 1
-    return count
-
-
-def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:
-    """The indexes of its applied writes after the last request that both logs have. A restored log shares none."""
-    shared = [index for index, checksum in position.checksums.items() if current.checksums.get(index) == checksum]
-    fork = max(shared, default=position.db_index)
-    return [index for index in position.writes if fork < index <= position.db_index]
-
-
-def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
-    """Whether the current log has other requests, or none, at these indexes. Those it has dropped do not count."""
-    comparable = [index for index in indexes if current.has_log and index > current.begins]
-    return any(current.checksums.get(index) != position.checksums[index] for index in comparable)
-
-
-def has_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
-    """Whether both logs have the same requests at all these indexes."""
-    return all(current.checksums.get(index) == position.checksums[index] for index in indexes)
-
-
-def has_last_request(current: DataPosition, position: DataPosition) -> bool:
-    """Whether the current log has the last committed request of another log, which may be one of the v2 API."""
-    committed = [index for index in position.checksums if index <= position.commit]
-    return bool(committed) and has_entries(current, position, [max(committed)])

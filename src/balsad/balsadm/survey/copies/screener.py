@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.current import Current
+from balsad.balsadm.survey.copies.log_evidence import with_log_evidence
 from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening, Sign
@@ -36,6 +37,7 @@ class Screener:
         return None
 
     def _read_evidence(self, read: ReadCopy) -> Screening:
+        """Do both steps, and stop as soon as the logs can add nothing."""
         screening = self._look_up_sample(read)
         if read.has_unread_log:  # it may have later writes, so the sample confirms nothing
             return screening
@@ -48,9 +50,10 @@ class Screener:
         if current_log is None or not current_log.has_log:
             return screening
         found_logs = [other.position for other in self._search.found]
-        return screen.with_log_evidence(screening, read.copy.kind, current_log, found_logs)
+        return with_log_evidence(screening, read.copy.kind, current_log, found_logs)
 
     def _look_up_sample(self, read: ReadCopy) -> Screening:
+        """Do step 1. If a reading fails, the result keeps what was found until then."""
         screening = Screening(position=read.position, has_unconfirmed_v2=read.may_have_v2_keys)
         with self._search.skipping(read.copy.name):
             sampled = self._current.look_up(read.sample)
@@ -66,6 +69,8 @@ class Screener:
         """Whether it is a recent snapshot that lacks a put which the current data had at its revision. Raises Problem.
 
         After a rollback of all disks and a compaction, this reverse lookup can be the only sign of two histories.
+
+        For example, the cluster still has /a from revision 40. A snapshot of its history at revision 50 has it too.
         """
         if read.copy.kind is not CopyKind.SNAPSHOT or is_leftover(read.copy, self._current.data.now):
             return False
@@ -76,7 +81,7 @@ class Screener:
         with self._search.skipping(read.copy.name):
             shared = self._current.surviving_puts(read.position.db_revision)
             tail = read_tail(shared, read.host, read.db_path)
-            if tail is None:
+            if tail is None:  # it is unreadable, shares no put, or has too many later writes
                 return False
             if not tail.writes:
                 return True

@@ -129,6 +129,7 @@ def find_messages(text: str) -> list[Message]:
     for search in _searches():
         if search.longest_word in normalized and (match := search.pattern.search(normalized)):
             hits.append(_Hit(search.message, match.start(), match.end()))
+    # Superseded hits go first: a longer, vaguer phrase would otherwise displace the exact one that it overlaps.
     hits = _without_overlaps(_without_superseded(hits))
     if any(hit.message.id in _ENVIRONMENT for hit in hits):
         hits = [hit for hit in hits if hit.message.id not in _WRAPPERS]

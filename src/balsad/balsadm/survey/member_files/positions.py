@@ -45,7 +45,13 @@ _position_cache: Final[dict[tuple[str, str, str], DataPosition]] = {}
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataPosition:
-    """What a member's files show. `has_log` and `has_db` say which of the fields are known."""
+    """What a member's files show. Test `has_log` and `has_db` first: the numbers of an unread file are 0.
+
+    Four fields are Raft indexes. In an intact member, they usually have this order:
+
+        begins            db_index             commit                 index
+        |-- in the db file --|-- only in the log --|-- perhaps committed --|
+    """
 
     name: str
 
@@ -54,14 +60,15 @@ class DataPosition:
     member_id: int = 0
     term: int = 0
     index: int = 0
+    """The term and index of its last entry."""
     begins: int = 0
-    """The index after which the log has entries."""
+    """The index of its last Raft snapshot, after which the log has entries; 0 if the log is whole."""
     commit: int = 0
     """Up to here all members of the cluster have the same entries."""
     terms: tuple[tuple[int, int], ...] = ()
     """(index, term) of each entry that begins a term."""
     changed: int = 0
-    """The index of the last change of members in it."""
+    """The index of the last change of members in it; 0 if it has none."""
     writes: tuple[int, ...] = ()
     """The indexes of the entries that may change keys, leases, users or roles."""
     has_v2_writes: bool = False
@@ -97,7 +104,7 @@ class DataPosition:
     fingerprint: str = ""
     """Changes with every write to the files; empty if there are none."""
     in_use_on: str = ""
-    """The host on which its files are in use; empty if they were read. See `is_reported`."""
+    """The address of the running pod that uses its files; empty if they were read. Only a pod's can be in use."""
 
     closed_at = property(lambda self: self.in_use_on)  # an alias, for compatibility
 
@@ -202,7 +209,7 @@ def read_positions(
 
 
 def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition:
-    """Build a position from the status that a running member reports."""
+    """Build a position from the status that a running pod reports. Its `host.ssh` is its address, and never empty."""
     assert cluster is not None
     unknown = DataPosition(name=host.name, in_use_on=host.ssh)
     try:
@@ -231,7 +238,7 @@ def read_copy(name: str, data_dir: str) -> DataPosition:
             db = _read_db_state(view)
     except (OpsError, ValueError, LookupError, TypeError) as error:
         db = _DbState(reason=str(error))
-    return _position(real_env().disk, name, place.wal, db)
+    return _read_local_log(real_env().disk, name, place.wal, db)
 
 
 def read_stored_members(data_dir: str) -> tuple[KnownMember, ...]:
@@ -244,7 +251,7 @@ def read_stored_members(data_dir: str) -> tuple[KnownMember, ...]:
 
 def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
     """What a log shows without its db file."""
-    return _position(disk, name, wal_dir, _DbState())
+    return _read_local_log(disk, name, wal_dir, _DbState())
 
 
 def _read_host(host: MemberHost, directory: str) -> DataPosition:
@@ -285,7 +292,7 @@ def _with_log(host: MemberHost, db: _DbState, directory: str, *, is_untrusted: b
         except HostFailed as problem:
             return replace(db.position(host.name), reason=str(problem.facts["reason"]))
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=None)
-        position = _position(real_env().disk, host.name, copy, db)
+        position = _read_local_log(real_env().disk, host.name, copy, db)
     reason = position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
     return replace(position, written=written, reason=reason)
 
@@ -360,7 +367,7 @@ def _read_db_state(view: View) -> _DbState:
     )
 
 
-def _position(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
+def _read_local_log(disk: Disk, name: str, wal_dir: str, db: _DbState) -> DataPosition:
     """Read a log on this machine, and combine it with the state of its db file."""
     was_always_alone = len(db.stored.members) == 1 and not db.stored.removed
     try:

@@ -1,4 +1,4 @@
-"""Reads the evidence from which kept_data.py decides whether the data that an operation keeps has a member's writes.
+"""Reads the evidence from which a `Kept` decides whether the data that an operation keeps has a member's writes.
 
     the kept data          read by
     one member's           `with_samples`
@@ -27,15 +27,11 @@ from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_db, look_up_in_member, read_sample
-from balsad.balsadm.survey.write_loss.kept_data import (
-    KeptCluster,
-    KeptLog,
-    KeptSnapshot,
-    LastRow,
-    SnapshotMark,
-    continues_snapshot,
-    write_mark,
-)
+from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
+from balsad.balsadm.survey.write_loss.kept_data import write_mark
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
+from balsad.balsadm.survey.write_loss.snapshot_mark import LastRow, SnapshotMark, continues_snapshot
 from balsad.errors import PermissionDeniedError, UserEmptyError
 from balsad.server.offline.db_file import last_revision, store_revision
 from balsad.server.offline.db_store import FileBuckets

@@ -1,4 +1,8 @@
-"""The statement about lost writes, which a plan prints and its journal stores. kept_data.py decides its content."""
+"""The statement about lost writes, which a plan prints and its journal stores. `Kept` decides its content.
+
+The operator confirms one statement, the *announced* one. Just before any data is moved, the data gate computes another,
+and refuses if that goes `beyond` the first: for example, if revisions 101 to 120 were announced, and 121 exists now.
+"""
 
 from __future__ import annotations
 
@@ -107,6 +111,7 @@ class KeyLoss:
     deleted: KeyList
     """The keys that it has deleted, and that return."""
     is_other_history: bool
+    """Whether the keys prove that the member is neither an earlier nor a later state of the kept data."""
     is_continued: bool
     """Whether the kept data may be a later state of it."""
     can_be_merged: bool

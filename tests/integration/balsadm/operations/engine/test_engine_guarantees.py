@@ -20,7 +20,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.histories import covers_every_quorum
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import KeptLog
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 
 MEMBERS = tuple(KnownMember(name=f"m{number}", id=str(number)) for number in (1, 2, 3))

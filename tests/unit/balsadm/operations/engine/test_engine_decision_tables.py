@@ -1,4 +1,4 @@
-"""One case for each row of the tables in histories.py, kept_data.py and sampled_writes.py."""
+"""One case for each row of the tables in histories.py, write_loss/ and sampled_writes.py."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID, MANY, RO
 from balsad.balsadm.survey.member_files.histories import Match, compare_logs
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file
-from balsad.balsadm.survey.write_loss.kept_data import (
-    KeptCluster,
-    KeptLog,
-    KeptSnapshot,
+from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
+from balsad.balsadm.survey.write_loss.kept_log import KeptLog
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
+from balsad.balsadm.survey.write_loss.snapshot_mark import (
     LastRow,
     SnapshotMark,
     compare_auth,
     compare_leases,
     continues_snapshot,
 )
-from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import Backend, schema

@@ -1,0 +1,100 @@
+"""`make_data`: turns the source of a rebuild into the members' new data, and records the result in the plan.
+
+    verify the source -> record where it ends -> compact it -> check the quota and the disks -> write the archives
+
+The planner calls it before any member stops. Only for a survivor whose files still change does a later step call it.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from typing import Final
+
+from balsad.balsadm.base.problem import os_errors_as
+from balsad.balsadm.base.state_dir import is_scratch_file
+from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.model.release import series_of
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.db_metadata import cluster_series, revision_of, storage_version
+from balsad.balsadm.operations.recover.new_data import NEW_DB, write_archives
+from balsad.balsadm.operations.recover.survivors import COPY
+from balsad.balsadm.operations.recover.v2_data import carried_over, record_kept, supports_v2
+from balsad.balsadm.survey.member_files.positions import read_copy
+from balsad.balsadm.survey.write_loss.kept_evidence import read_mark, with_earlier_members
+from balsad.server.offline.db_file import open_view
+
+_NO_QUOTA: Final = 0
+
+
+@dataclass(frozen=True, slots=True)
+class SourceFile:
+    """The db file from which the new cluster is made."""
+
+    path: str
+    name: str
+    """What messages call it."""
+    is_from_member: bool = False
+    """Whether this operation has made it from COPY, a member's data dir. It is then verified, and may be used up."""
+    is_partial: bool = False
+    """Whether it was salvaged from damaged files, and lacks writes."""
+    salvaged_from: str = ""
+    """The fingerprint of the files from which it was salvaged; empty if it was not."""
+
+
+def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterPlan:
+    """Write the new db and each member's archive to `directory`, and return the updated plan. Raises Problem."""
+    if not source.is_from_member:
+        verify_source(source.path, source.name)
+    plan = _with_source_described(plan, source)
+
+    hosts = [host for host in plan.hosts if host.name in plan.members]
+    db = os.path.join(directory, NEW_DB)
+    quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=_NO_QUOTA)
+    with os_errors_as("system", path=db):
+        compact_source(
+            source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
+        )
+    if not plan.is_from_survivor:  # A survivor's data is accepted anyway: a full cluster is better than none.
+        require_quota(db, source.name, quota_bytes)
+    on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
+    if plan.origin is not None and plan.origin.is_member:
+        plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
+
+    # The keys of the v2 API are not in a db file, so only a whole data dir can supply them.
+    data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
+    v2, leaves_v2_keys = V2State(), False
+    if data_dir and supports_v2(plan.former_version):
+        v2, leaves_v2_keys = carried_over(data_dir, hosts)
+    record_kept(directory, v2)
+
+    data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False, v2_tree=v2.saved)
+    return replace(
+        plan,
+        revision=data.revision,
+        made_id=f"{data.cluster_id:x}",
+        db_id=data.db_id,
+        has_v2_keys=leaves_v2_keys,
+        keeps_v2=not leaves_v2_keys,
+    )
+
+
+def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
+    """Record where the source ends and which releases can open it, before a compaction changes the file."""
+    with open_view(source.path) as view:
+        mark = read_mark(view, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
+        if not plan.is_from_survivor:
+            mark = with_earlier_members(mark, view, plan.hosts)
+        if (series := cluster_series(view)) is not None:
+            plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
+    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(source.path))
+
+
+def with_applied_log(plan: ClusterPlan, directory: str, tail: int) -> ClusterPlan:
+    """Record that the db contains the whole log of COPY, of which `tail` entries were above the commit index."""
+    position = read_copy(plan.source, os.path.join(directory, COPY))
+    return replace(plan, tail=tail, applied_log=(position.term, position.index))

@@ -1,0 +1,68 @@
+"""`KeptCluster`: what is lost with one member that is removed from a running cluster, or replaced. It reads nothing.
+
+Usually nothing is, because a quorum has each acknowledged write. The exception is a member that has served on its own,
+for example after --force-new-cluster. `Kept` describes the methods. The *samples* are the first and last few writes of
+the member's db file, which were looked up in the cluster. In the table, the first row that applies decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from balsad.balsadm.survey.member_files.histories import (
+    Match,
+)
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.loss_size import whole_history
+from balsad.balsadm.survey.write_loss.lost_writes import Loss
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptCluster(Kept):
+    """The members that keep running. They were asked after the files were read, so they cannot be behind those.
+
+    the member                                          history
+    has neither a log nor a db file                     SAME; UNKNOWN if it runs and its files are in use
+    has another cluster ID                              DIFFERENT
+    has committed or applied more than the cluster      DIFFERENT
+    has removed a member of the cluster                 DIFFERENT
+    has no keys, and no sample differs                  SAME
+    anything else                                       by the samples
+
+    A member of the cluster's history loses nothing.
+    """
+
+    cluster_id: int = 0
+    index: int = 0
+    revision: int = 0
+    member_ids: frozenset[str] = frozenset()
+    samples: Match = Match.UNKNOWN
+    """Whether they have the writes sampled from the member's db file."""
+    has_last_write: bool = False
+    """Whether they have the last write of that file."""
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        return position.has_applied_writes and not position.is_reported and not self.has_last_write
+
+    def history(self, position: DataPosition) -> Match:
+        if not position.has_data:
+            return Match.UNKNOWN if position.is_reported else Match.SAME
+        is_ahead = position.commit > self.index or position.db_revision > self.revision
+        has_split = not self.member_ids.isdisjoint(position.removed)  # --force-new-cluster
+        has_other_id = bool(position.cluster_id) and position.cluster_id != self.cluster_id  # only a log has the ID
+        if has_other_id or is_ahead or has_split:
+            return Match.DIFFERENT
+        if position.revision <= 1 and self.samples is Match.UNKNOWN:
+            return Match.SAME
+        return self.samples
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        return None if self.follows(position) else whole_history(position)
+
+    def follows(self, position: DataPosition) -> bool:
+        return self.history(position) is not Match.DIFFERENT
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return True

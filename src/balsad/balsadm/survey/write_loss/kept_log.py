@@ -1,0 +1,126 @@
+"""`KeptLog`: what the other members lose if a new cluster is made from one member's data. It reads nothing.
+
+`Kept` describes the methods. A member's *samples* are the first and last few writes of its db file, which were looked
+up in the source. A running pod, whose files cannot be read, only *reports* its position through the API.
+In the table, the first row that applies decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from balsad.balsadm.survey.member_files.histories import (
+    Match,
+    compare_logs,
+    has_same_history,
+    have_one_revision_count,
+)
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest
+from balsad.balsadm.survey.write_loss.loss_size import lost_entries, lost_revisions, whole_history
+from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
+
+
+@dataclass(frozen=True, slots=True)
+class KeptLog(Kept):
+    """The data of one member, the source, from which a new cluster is made.
+
+    the member                                          history         loses
+    its sampled writes differ from the source's         DIFFERENT
+    has no readable log                                 by the samples  at least the revisions above the source's
+    its log contradicts the source's (histories.py)     DIFFERENT
+    its db file is ahead of its log and of the source   by the samples  the revisions above the source's
+    its log ends no later than the source's             by the samples  nothing
+    it or the source only reports its position          by the samples  the revisions above the source's
+    its log overlaps the source's                       by the samples  the writes after the last common entry
+    has no readable db file                             by the samples  all its writes
+    anything else                                       by the samples  at most the revisions above the source's db
+
+    Without samples, the history is the SAME: they are left out if the logs share a request, or there are no keys.
+    """
+
+    source: DataPosition
+    follows_source: bool = False
+    """Whether the source is yet to be copied."""
+    follows_newest: bool = False
+    """Whether the source is chosen again once all members have stopped."""
+    samples: Mapping[str, Match] = field(default_factory=dict)
+    """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
+    confirmed: frozenset[str] = frozenset()
+    """The members whose last sampled write the source has, or whose log it shares without a sample that differs."""
+
+    def is_source(self, position: DataPosition) -> bool:
+        return position.name == self.source.name
+
+    def is_unconfirmed(self, position: DataPosition) -> bool:
+        if not position.has_applied_writes:
+            return False  # its db file has no key to lose
+        if position.is_reported or self.source.is_reported:
+            return False  # files in use yield no samples
+        # A member can have the source's log and yet more keys. Its revision is then too high for its index.
+        return position.name not in self.confirmed or not have_one_revision_count(position, self.source)
+
+    def needs_samples(self, position: DataPosition) -> bool:
+        """Whether it has keys, and the logs leave its history open."""
+        is_unchanged_source = self.is_source(position) and position.end == self.source.end
+        if position.revision <= 1 or is_unchanged_source:
+            return False
+        return not position.has_log or compare_logs(self.source, position) is Match.UNKNOWN
+
+    def history(self, position: DataPosition) -> Match:
+        if position.has_log and not has_same_history(self.source, position):
+            return Match.DIFFERENT
+        return self.samples.get(position.name, Match.SAME)
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        source = self.source
+        if self.history(position) is Match.DIFFERENT:
+            return whole_history(position)
+        if not position.has_log:
+            return lost_revisions(position, source.revision) if source.has_known_revision else None
+        if position.is_log_truncated and (revisions := lost_revisions(position, source.revision)):
+            return revisions  # before the next rule, for which the truncated log would seem to be behind
+        if position.end <= source.end:
+            return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
+        if source.is_reported or position.is_reported:
+            return lost_revisions(position, source.revision, source_may_have_more=source.is_reported)
+        if (common := _last_common_index(source, position)) is not None:
+            return lost_entries(position, common)
+        if not position.has_known_revision:
+            return whole_history(position)
+        # The logs do not overlap. Without a higher revision, it may still have writes to users or leases.
+        revisions = lost_revisions(position, source.db_revision, source_may_have_more=not source.has_exact_revision)
+        return revisions or lost_entries(position, source.commit)
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        """Whether `lacks` has compared revisions. A change to users, roles or leases creates none."""
+        if (loss := self.lacks(position)) is not None:
+            return loss.kind is LossKind.REVISIONS
+        is_reported = self.source.is_reported or position.is_reported
+        return is_reported and position.end > self.source.end
+
+    def follows(self, position: DataPosition) -> bool:
+        if self.follows_newest:
+            return not position.cluster_id or self._is_related(position)  # without a log, it has no cluster ID
+        return self.follows_source and position.name == self.source.name
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return covers_newest([self.source, *filter(self._is_related, positions)])
+
+    def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
+        """Leave out the members of another history, whose lists describe another cluster, unless none remains."""
+        return [log for log in positions if not log.has_log or self._is_related(log)] or positions
+
+    def _is_related(self, position: DataPosition) -> bool:
+        """Whether the member has a log that may be of the source's history."""
+        return position.has_log and self.history(position) is not Match.DIFFERENT
+
+
+def _last_common_index(source: DataPosition, position: DataPosition) -> int | None:
+    """Find the last entry that both logs have. None if they do not overlap."""
+    first = max(source.begins, position.begins)
+    for index in reversed(range(first, source.index + 1)):
+        if source.term_at(index) == position.term_at(index):
+            return index
+    return None

@@ -1,0 +1,101 @@
+"""`SnapshotMark`: a journal's summary of a snapshot, and its comparison with one member's files. Pure functions.
+
+A resumed restore must still know what the members lose, although the snapshot file may be gone. A db file stores each
+write as a *row* under its revision. A member that has the snapshot's last row is a later state of that snapshot.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import Enum, auto
+
+from balsad.balsadm.survey.member_files.auth_and_leases import MANY, StateMark
+from balsad.balsadm.survey.member_files.histories import (
+    Match,
+)
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.server.storage import schema
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SnapshotMark:
+    """Where a snapshot ends, and what shows that a member's data continues it. A snapshot has no cluster ID."""
+
+    revision: int = 0
+    member_ids: tuple[str, ...] = ()
+    last_row: str = ""
+    """The key of its newest row in the bucket `key`, in hexadecimal."""
+    last_row_crc: int = 0
+    is_partial: bool = False
+    """Whether it was salvaged, and may lack writes below its revision."""
+    salvaged_from: str = ""
+    """The fingerprint of the files that it was salvaged from."""
+    state: StateMark = field(default_factory=StateMark)
+    earlier: tuple[tuple[str, str], ...] = ()
+    """The members that lag behind it, by `write_mark`: SAME if it has their last write, UNKNOWN if only others."""
+
+    @property
+    def last_row_revision(self) -> int:
+        return schema.decode_revision(bytes.fromhex(self.last_row))[0] if self.last_row else 0
+
+    def has_all_of(self, position: DataPosition) -> bool:
+        """Whether it was salvaged without a loss from the files as they are now."""
+        is_origin = bool(self.salvaged_from) and self.salvaged_from == position.fingerprint
+        return is_origin and not self.is_partial and position.db_revision <= self.revision
+
+
+class LastRow(Enum):
+    """What a member's db file has in the place of a snapshot's last row."""
+
+    EQUAL = auto()
+    OTHER = auto()
+    ABSENT = auto()
+    UNREAD = auto()
+    """The file has not reached that revision, or could not be read."""
+
+
+def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
+    """Decide from one member's files whether its history contains the snapshot.
+
+    The proof is the snapshot's last write, its last `row`. Without that, other member IDs show another history.
+    Equal ones prove nothing: a reinstallation or `etcdutl snapshot restore` can repeat them.
+    """
+    if mark.has_all_of(position):
+        return Match.SAME
+    if position.revision < max(1, mark.revision):
+        return Match.DIFFERENT  # `KeptSnapshot.history` corrects this for a member that merely lags
+    has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
+    if mark.revision <= 1:  # an empty snapshot has no row
+        return Match.SAME if has_same_ids else Match.DIFFERENT
+    if position.is_reported:  # a running pod, whose db file was not read
+        return Match.UNKNOWN
+    is_compacted = mark.last_row_revision <= position.compacted
+    if is_compacted and not has_same_ids:
+        return Match.DIFFERENT  # before EQUAL: a cluster that was restored from the snapshot also has that row
+    if row is LastRow.EQUAL:
+        return Match.SAME
+    if row is LastRow.OTHER or (row is LastRow.ABSENT and not is_compacted):
+        return Match.DIFFERENT
+    # The row was not read, or a compaction may have removed it.
+    return Match.UNKNOWN if has_same_ids else Match.DIFFERENT
+
+
+def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
+    """Whether the snapshot has all changes to the users and roles of a member of its history."""
+    kept, own = mark.state, position.state
+    if not kept.is_auth_known or not own.is_auth_known:
+        return Match.UNKNOWN
+    if own.has_pending_auth:
+        return Match.DIFFERENT
+    is_behind = own.auth_revision < kept.auth_revision and position.revision <= mark.revision
+    return Match.SAME if own.auth_digest == kept.auth_digest or is_behind else Match.DIFFERENT
+
+
+def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
+    """Whether the snapshot has the same leases as a member of its history."""
+    kept, own = mark.state, position.state
+    if not kept.are_leases_known or not own.are_leases_known:
+        return Match.UNKNOWN
+    if kept.lease_digest != own.lease_digest:
+        return Match.DIFFERENT
+    return Match.UNKNOWN if own.lease_digest == MANY else Match.SAME
