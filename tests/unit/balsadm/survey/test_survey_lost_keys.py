@@ -95,3 +95,12 @@ def test_of_the_members_of_one_history_only_the_furthest_is_compared():
     members = [MEMBER, replace(MEMBER, name="m2", index=61)]
 
     assert groups_to_compare(snapshot(*members), members, (), hashes_differ=False) == [members[::-1]]
+
+
+def test_a_member_that_has_written_since_the_plan_and_lost_its_log_exceeds_the_announced_loss():
+    kept = corrected(KeptLog(replace(MEMBER, name="m2")), shared(), shared())
+    without_log = DataPosition(name="m1", reason="crc mismatch", revision=55, db_revision=55)
+    loss = kept.lacks(without_log)
+
+    assert (loss.first_revision, loss.last_revision) == (51, 55)
+    assert LostWrites(members=(loss,)).beyond(LostWrites()) == ["m1"]
