@@ -158,6 +158,8 @@ def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():
         (file(0), YOUNG, None, Relation.PREDECESSOR),
         (file(0, CopyKind.DIRECTORY), YOUNG, None, Relation.DIVERGED),
         (file(0, CopyKind.DIRECTORY), ESTABLISHED, None, Relation.FOREIGN),
+        (file(2), replace(YOUNG, origin=None), None, Relation.PREDECESSOR),
+        (file(2), CurrentData(position=DataPosition(name="unread"), now=NOW), None, Relation.DIVERGED),
         (file(200), RESTORED, None, Relation.DIVERGED),
         (file(0, CopyKind.MEMBER), YOUNG, origin(200), Relation.PREDECESSOR),
         (file(0, CopyKind.MEMBER), ESTABLISHED, origin(1), Relation.SUCCESSOR),

@@ -44,5 +44,7 @@ def relate_unrelated_file(copy: DataCopy, current: CurrentData) -> Relation:
 
 def _has_started_empty(origin: DataOrigin | None, position: DataPosition) -> bool:
     """Whether nothing shows a restore. From an empty start, each revision has needed an entry of the log."""
+    if origin is None and not position.has_db:
+        return False  # neither its directory nor its db file was read, so a restore would not show
     is_restored = origin is not None and origin.is_restored
     return not is_restored and position.db_revision <= position.db_index + 1
