@@ -253,9 +253,10 @@ class ClusterClient(BlockingClient):
             return []
 
     def metrics(self, member: MemberStatus) -> Metrics:
-        """Empty if its client URL does not serve them."""
+        """Read a member's metrics at its `metrics-url`, or else at its client URL. Empty if that fails."""
+        connection = self._session.connection
         try:
-            return fetch_metrics(member.endpoint, page_tls(self._session.connection))[0]
+            return fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))[0]
         except (OSError, HTTPException, ValueError):
             return Metrics("")
 

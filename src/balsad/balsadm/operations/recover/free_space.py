@@ -33,6 +33,7 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.recover.defrag_space import NOT_COMPACTED, require_room
+from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
 from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError, RequestError
@@ -194,22 +195,8 @@ class FreeSpace(Operation[SpacePlan]):
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
         return Outcome(result=result, sentences=tuple(sentences))
 
-    def _await_watchers(self) -> None:
-        """Give slow watchers time to catch up, and warn of those that do not.
-
-        A compaction costs them their previous values and, before etcd 3.5.18, even the last delete event.
-        """
-        deadline = time.monotonic() + _WATCHERS_S
-        for voter in self._voters():
-            # A member without metrics cannot be waited for.
-            while self.cluster.metrics(voter).value(_SLOW_WATCHERS):
-                if time.monotonic() > deadline:
-                    self.runtime.output.find("watchers-behind", about=voter.name, seconds=_WATCHERS_S)
-                    break
-                time.sleep(0.5)
-
     def _compact(self) -> None:
-        self._await_watchers()
+        await_watchers(self.cluster, self.runtime.output, self._voters())
         try:
             endpoint, revision = self.cluster.leader().endpoint, self.plan.revision
             self.cluster.at(endpoint, lambda client: client.kv.compact(revision, physical=True, timeout=LONG_S))
@@ -280,3 +267,19 @@ class FreeSpace(Operation[SpacePlan]):
 
     def _clear_alarm(self) -> None:
         self.cluster.clear_alarm("NOSPACE")
+
+
+def await_watchers(cluster: ClusterClient, output: Output, voters: Sequence[MemberStatus]) -> None:
+    """Give slow watchers time to catch up, and warn of those that do not.
+
+    A compaction costs them their previous values and, before etcd 3.5.18, even the last delete event.
+    """
+    deadline = time.monotonic() + _WATCHERS_S
+    for voter in voters:
+        while slow_count := cluster.metrics(voter).value(_SLOW_WATCHERS):
+            if time.monotonic() > deadline:
+                output.find("watchers-behind", about=voter.name, seconds=_WATCHERS_S)
+                break
+            time.sleep(0.5)
+        if slow_count is None:
+            output.note("space.watchers-unchecked", member=voter.name)

@@ -20,5 +20,6 @@ TEXTS: Final[dict[str, str]] = {
     "space.copy-removed": "Removed {path} on {host}, which a failed defragmentation had left.",
     "space.disk-unchecked": "The disk space of {members} could not be checked. The defragmentation needs about {needed} beside each database file.",
     "space.stopped": "{member}, the only member, is stopped. Its database has {size}. To see what fills it, run this on {host}: balsadm du --at {quoted}\nTo free space, start the member first: {command}",
+    "space.watchers-unchecked": "The metrics of {member} could not be read, so the compaction does not wait for its slow watchers.",
     "finding.watchers-behind": "Watchers of {about} were still behind after {seconds} s. The compaction cancels them, and their clients have to read all keys again.",
 }

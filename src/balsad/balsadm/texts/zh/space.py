@@ -20,5 +20,6 @@ TEXTS: Final[dict[str, str]] = {
     "space.copy-removed": "已删除 {host} 上的 {path}，它是失败的碎片整理留下的。",
     "space.disk-unchecked": "无法检查 {members} 的磁盘空间。碎片整理需要在每个数据库文件旁有约 {needed} 的空间。",
     "space.stopped": "唯一的成员 {member} 已停止，其数据库大小为 {size}。要查看空间占用，请在 {host} 上运行：balsadm du --at {quoted}\n要释放空间，请先启动该成员：{command}",
+    "space.watchers-unchecked": "无法读取 {member} 的指标，因此压缩不会等待其落后的 watcher。",
     "finding.watchers-behind": "{about} 的 watcher 在 {seconds} 秒后仍未追上。压缩会取消它们，其客户端需要重新读取所有键。",
 }
