@@ -78,6 +78,11 @@ class ClusterSession:
 
         return SmallLoop()
 
+    @property
+    def has_client(self) -> bool:
+        """Whether `client` has been created. That fails if the settings are invalid."""
+        return "client" in vars(self)
+
     @cached_property
     def client(self) -> Client:
         """A client of the cluster, with its token if there is a user. Raises Problem."""
@@ -138,7 +143,7 @@ class ClusterSession:
 
     def reconnect(self, connection: Connection) -> None:
         """Use these settings from the next request on."""
-        if "client" in vars(self):
+        if self.has_client:
             self.loop.run(self.client.close())
             del self.client
         self.connection, self._login_failure = connection, None
@@ -162,12 +167,12 @@ class ClusterSession:
 
     def disconnect(self) -> None:
         """Until the next request."""
-        if "client" in vars(self):
+        if self.has_client:
             self.client.channel.disconnect()
 
     def close(self) -> None:
         """Disconnect. The next request reads the cluster file again and reconnects."""
-        if "client" in vars(self):
+        if self.has_client:
             self.loop.run(self.client.close())
         for name in ("client", "loop", "connection", "cluster_file"):
             vars(self).pop(name, None)
@@ -268,7 +273,7 @@ class ClusterSession:
 
         connection = self.connection.of_user(user, "") if user else self.connection
         # Only the client knows the endpoints that were discovered.
-        is_discovered = connection.discovery_srv and "client" in vars(self)
+        is_discovered = connection.discovery_srv and self.has_client
         endpoints = self.client.endpoints if is_discovered else connection.endpoints
         return routes.etcdctl(endpoints, connection.etcdctl_credentials, *arguments)
 

@@ -1,4 +1,4 @@
-"""The survey: who the members of a cluster are, and what their API and their hosts show. Changes nothing.
+"""The survey: who the members of a cluster are, and what their API and their hosts show.
 
     members   the list of any member that responds; else the roster from the hosts, their settings, or the record
     API       each member is probed at its own address
@@ -7,21 +7,22 @@
     copies    of the data, wherever they are: only in a thorough survey
 
 A cluster that is down is a result, not an error. `situations.py` decides what the result means.
+
+A survey changes nothing in the cluster, but it does change its session: that may get a login (`probe_endpoints`), and
+the endpoints of members that were found elsewhere (`probe_known`). A repair that follows uses both.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.probing import LEARNER_REFUSAL
-from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
+from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
 from balsad.balsadm.survey.inputs import Depth as Depth
 from balsad.balsadm.survey.inputs import PlainSources as PlainSources
 from balsad.balsadm.survey.inputs import Sources as Sources
@@ -33,11 +34,7 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 
 if TYPE_CHECKING:
-    from balsad.balsadm.hosts.transport.interface import Refusal
     from balsad.balsadm.survey.host_visits.examiner import Visit
-
-_NO_MEMBER_LIST: Final = ("unreachable", "no-answer", "no-login")
-"""The IDs of the problems after which the members are looked for elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,65 +71,32 @@ def survey_members(
 ) -> ClusterSurvey:
     """Do what `take_survey` does, except for the copies. The hosts of the `skipped` members are not contacted."""
     session = sources.session
-    session.needs_login = False
-    members, failure = _probe(session)
-    if _needs_login(members, failure) and session.ask_for_login():
-        members, failure = _probe(session)
+    members, failure = probe_endpoints(session)
     all_serve = failure is None and all(member.health.is_serving for member in members)
     if all_serve and not depth.is_thorough:
         return ClusterSurvey(facts_from_probes(sources, members, depth), members)
-    from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts, with_visits
+    from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
+    from balsad.balsadm.survey.host_visits.conclusions import with_visits
 
     # Only a fault is worth asking for a password. A cluster of one or two may be what a fix by hand has left.
     may_have_fault = not all_serve or len(members) <= 2 or initial_facts(sources).repair is not None
     with visiting_hosts(depth, may_prompt=depth is Depth.REPAIR and may_have_fault) as renew_deadline:
-        if failure is not None and _may_find_members_elsewhere(failure):
+        if failure is not None and may_find_members_elsewhere(failure):
             members, failure = probe_known(session, find_members(sources, depth, skipped), failure)
         facts = facts_from_probes(sources, members, depth)
-        renew_deadline()
+        renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, skipped)
-    facts = replace(with_visits(facts, visits), refused_access=_refused_access(session, members, failure))
+    facts = with_visits(facts, visits)
+    if failure is not None:
+        # The transport records each host that has refused ssh or sudo during this command, also before the survey.
+        refusals = [refusal for _reason, refusal in list(ATTENDANCE.refusals.values())]
+        blocking = blocking_refusal(refusals, members, failure, lacks_tls_files=session.connection.lacks_tls_files)
+        facts = replace(facts, refused_access=blocking)
     return ClusterSurvey(facts, members, failure, visits)
 
 
 def probe_facts(sources: Sources) -> tuple[Facts, list[MemberStatus]]:
     """Read what `status` reads from the API, and visit no host. Raises Problem without a member list."""
-    sources.session.needs_login = False
+    sources.session.needs_login = False  # a login needs a quorum, and a probe does not
     members = sources.session.probe()
     return facts_from_probes(sources, members, Depth.FAILED_HOSTS), members
-
-
-def _probe(session: ClusterSession) -> tuple[list[MemberStatus], Problem | None]:
-    """Return the probed members, or why no endpoint lists them. Raises Problem if the cause is on this machine."""
-    try:
-        return session.probe(), None
-    except Problem as problem:
-        has_client = "client" in vars(session)  # a cached property, which fails for invalid settings
-        if not has_client or problem.id == "no-forwarding":
-            raise
-        return [], problem
-
-
-def _needs_login(members: Sequence[MemberStatus], failure: Problem | None) -> bool:
-    if failure is not None:
-        return failure.id == "user-wanted"
-    return any(member.health is Health.ACCESS_DENIED for member in members)
-
-
-def _may_find_members_elsewhere(failure: Problem) -> bool:
-    return failure.id in _NO_MEMBER_LIST or failure.facts.get("reason") == LEARNER_REFUSAL
-
-
-def _refused_access(
-    session: ClusterSession, members: Sequence[MemberStatus], failure: Problem | None
-) -> Refusal | None:
-    """Return the refusal of ssh or sudo, if that is why the survey knows no members or cannot connect to them."""
-    if failure is None or failure.id not in _NO_MEMBER_LIST:
-        return None
-    is_rejected = failure.code == USAGE or any(member.health is Health.TLS_REJECTED for member in members)
-    if is_rejected:
-        needed_host = session.connection.lacks_tls_files  # to borrow a member's certificates
-    else:
-        needed_host = not members  # to read the member list
-    refusals = [refusal for _, refusal in list(ATTENDANCE.refusals.values())]
-    return refusals[0] if needed_host and refusals else None

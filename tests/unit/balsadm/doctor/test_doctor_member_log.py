@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.survey.host_visits.examiner import is_about_other_certificate
+from balsad.balsadm.survey.host_visits.process_state import is_about_other_certificate
 from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence

@@ -1,4 +1,8 @@
-"""Visits the members' hosts, all at once, and adds what they show to the facts."""
+"""Visits the members' hosts, all at once. `examiner.py` does each visit.
+
+Two tests follow that need more than one host's evidence: for a firewall between two members, and for a db file that
+is ahead of what its member reports.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ from dataclasses import replace
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus, call_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import start_of
 from balsad.balsadm.hosts.survey_cache import surveying_once
@@ -22,17 +26,14 @@ from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
 from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
-from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,
-    Unread,
 )
 from balsad.balsadm.survey.readings.host import (
     HostAccess,
     Obstacle,
-    Stranger,
 )
 
 
@@ -52,7 +53,7 @@ def visit_hosts(
     # The peer port of a member that is cut off is tested from another member's host.
     needs_all = depth.is_thorough or (cut_off and facts.has_quorum)
     selected = members if needs_all else failing
-    if facts.responding or not searches_hosts(session, depth):  # otherwise that search has announced them
+    if facts.responding or not searches_hosts(session, depth):  # otherwise `find_members` has announced them
         announce_visits(sources, depth, [member.peer_urls[0] for member in failing if member.peer_urls])
 
     cluster_id = statuses[0].cluster_id if statuses else 0
@@ -76,11 +77,13 @@ def _visit(
     name, facts = _recorded_name(session, member), examiner.facts
     settings = session.connection.host_settings(name)
     new_address = new_addresses.get(name)
-    is_alone_beside_rivals = len(facts.members) == 1 and bool(facts.rivals)
+    is_one_of_several_clusters = len(facts.members) == 1 and bool(facts.rivals)
     if new_address:
         settings["ssh"] = new_address if "@" in new_address else ssh_to(new_address)
-    elif is_alone_beside_rivals and member.responds and "ssh" not in settings:
-        settings["endpoints"] = member.endpoint  # its peer URL may be the default, and the others lead to rivals
+    elif is_one_of_several_clusters and member.responds and "ssh" not in settings:
+        # Only this endpoint identifies its host. Its peer URL may be localhost:2380, as after a package's first
+        # start, and the other endpoints lead to the other clusters.
+        settings["endpoints"] = member.endpoint
 
     visit = examiner.visit(replace(member, name=name), settings, has_new_address=bool(new_address))
     if visit.start:
@@ -95,7 +98,7 @@ def _recorded_name(session: ClusterSession, member: MemberFacts) -> str:
         return member.name
     for record in reversed(session.recorded):
         if len(set(record.names)) < len(record.names):
-            continue  # a clone had given its name to its original
+            continue  # unreliable: a server on a copy of another member's data had given that member its name
         for known in record.members:
             if known.peer_urls == member.peer_urls:
                 return known.name
@@ -139,47 +142,3 @@ def _with_skipped_entries(sources: Sources, member: MemberFacts, visit: Visit) -
     except Problem as problem:
         return visit.with_evidence(unread_files=unknown_because(sources.output.text, problem))
     return visit.with_evidence(skips_entries=True, stop_command=stop_command)
-
-
-# ---- what the visits mean for the cluster; pure
-
-
-def with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
-    """Add the evidence of the hosts, and correct the verdicts that it contradicts."""
-    members = tuple(_with_visit(member, visits.get(member.name)) for member in facts.members)
-    unread = list(facts.unread)
-    for member in members:
-        if member.host.access.has_failed:
-            unread.append(Unread(source="hosts", about=member.name, reason=member.host.reason))
-        elif member.host.unread_files is not None:
-            unread.append(Unread(source="hosts", about=member.name, reason=member.host.unread_files.reason))
-    diagnoses = tuple(visit.diagnosis for visit in visits.values() if visit.diagnosis is not None)
-    return replace(
-        facts, state=_corrected_state(facts, members), members=members, diagnoses=diagnoses, unread=tuple(unread)
-    )
-
-
-def _with_visit(member: MemberFacts, visit: Visit | None) -> MemberFacts:
-    if visit is None:
-        return member
-    host = visit.evidence
-    member = replace(member, host=host, start=visit.start)
-    if member.health is Health.UNREACHABLE and host.access is HostAccess.EXAMINED and not host.is_running:
-        return replace(member, health=Health.STOPPED)  # the probes have only assumed that it runs
-    if member.health is Health.UNSTARTED and host.is_running and host.other_cluster_id is not None:
-        return replace(member, stranger=Stranger(name=host.installed_name, cluster_id=host.other_cluster_id))
-    return member
-
-
-def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterState | None:
-    if facts.state is None:
-        return None
-    if any(before.health is not after.health for before, after in zip(facts.members, visited, strict=True)):
-        return LOWERED_STATES.get(facts.state, facts.state)
-
-    # Members that run, but cannot be asked, may well have a quorum.
-    running = [member for member in visited if member.host.is_running and not member.is_learner]
-    is_any_hidden = any(member.host.is_hidden_from_clients for member in running)
-    if facts.state is ClusterState.NO_QUORUM and is_any_hidden and len(running) >= quorum_of(len(facts.voters)):
-        return ClusterState.UNKNOWN
-    return facts.state

@@ -1,12 +1,18 @@
 """Examines the host of one member: how it is installed, why it does not run, and what its data is. Changes nothing.
 
+A visit finds the member's installation (its unit, container or pod, with the settings), and then takes one path:
+
+    no installation is confirmed   `_examine_unconfirmed`   why not
+    the member serves              `_examine_serving`       faults that would only show later
+    it does not                    `_examine_failing`       its log, its data, and causes outside the data
+
+An `Obstacle` is such a cause, for example a full disk.
 A line in a log may describe a cause that has been removed since. So an `Obstacle` is reported only if it is observed
 now; otherwise the member counts as one that has failed, and starting it again shows more.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -27,6 +33,12 @@ from balsad.balsadm.survey.host_visits import listeners, obstacles
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
+from balsad.balsadm.survey.host_visits.process_state import (
+    has_live_process,
+    is_about_other_certificate,
+    is_known_to_be_stopped,
+    with_diagnosis,
+)
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
@@ -42,13 +54,12 @@ from balsad.balsadm.survey.readings.host import (
 )
 from balsad.balsadm.texts import Texts
 
-# The IDs of etcd's log messages, from `survey/logs/messages.py`.
-_SETTINGS_MESSAGES: Final = frozenset(
-    {"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
-)
-_CERTIFICATE_MESSAGES: Final = frozenset({"certificate-expired", "certificate-names"})
-_REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
-"""Finds the host name in Go's error about a certificate that lacks it."""
+# The IDs of the problems from `hosts/` that a visit turns into evidence.
+_ONLY_OTHER_MEMBERS: Final = "data-of-others"
+"""The host has settings for etcd, but only those of other members."""
+_DATA_OFF_VOLUME: Final = "data-off-volume"
+"""A static pod's data directory is on no hostPath volume."""
+_FILES_DELETED: Final = "files-deleted"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -90,16 +101,17 @@ class HostExaminer:
         return frozenset(url for member in self.facts.members for url in member.peer_urls)
 
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
-        if installation.service is not None:
+        if installation.service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
-        elif installation.installer.owns_files:
+        elif installation.installer.owns_files:  # a distribution without a unit that could be examined
             return _unmanaged(installation)
 
         if installation.problem is not None:
             return self._examine_unconfirmed(member, installation, installation.problem)
         if member.health is Health.HEALTHY:
             return self._examine_serving(installation)
-        if member.health is Health.UNREACHABLE and not _is_known_to_be_stopped(installation):
+        # The probes assume that such a member serves, as behind a firewall. Only its host can disprove that.
+        if member.health is Health.UNREACHABLE and not is_known_to_be_stopped(installation):
             return self._examine_serving(installation)
         return self._examine_failing(member, installation)
 
@@ -110,13 +122,15 @@ class HostExaminer:
             diagnosis = self._read_log(host)
 
         evidence = evidence_of_failure(self.texts, host, problem)
-        lacks_settings = evidence.access is HostAccess.BLANK or problem.id == "data-of-others"
-        if problem.id == "data-off-volume":  # also if it serves: its data ends with its container
+        lacks_settings = evidence.access is HostAccess.BLANK or problem.id == _ONLY_OTHER_MEMBERS
+        if problem.id == _DATA_OFF_VOLUME:  # also if it serves: its data ends with its container
             obstacle = Obstacle(id=problem.id, command=str(problem.facts["command"]), facts=problem.facts)
             evidence = replace(evidence, obstacle=obstacle)
         elif member.health is Health.UNSTARTED and evidence.access is HostAccess.UNCLEAR and not host.pod:
+            # `member add` may have been given another peer URL than the new server has.
             evidence = replace(evidence, obstacle=listeners.other_peer_url(member, host, self._peer_urls))
         elif member.health in (Health.STOPPED, Health.DOWN) and lacks_settings:
+            # Its unit or its settings may have been removed, while its data is still there.
             evidence = replace(evidence, obstacle=obstacles.data_without_settings(member, host))
         return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
 
@@ -136,47 +150,69 @@ class HostExaminer:
             return visit.with_evidence(unread_files=unknown_because(self.texts, problem))
 
     def _examine_failing(self, member: MemberFacts, installation: Installation) -> Visit:
-        """Read the member's log, then its data, and then look for a cause outside the data."""
+        """Read the member's settings and log and, unless they already explain the failure, its data."""
         host = installation.host
         if host.pod and self.depth is Depth.REPAIR:
-            supervisor_of(host).has_files_in_use()  # waits until a container that is starting has crashed or lasted
+            _wait_for_starting_container(host)
         diagnosis = self._read_log(host)
-        if diagnosis.error and not diagnosis.state:
+        if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
-        evidence = _with_diagnosis(_read_settings(installation), diagnosis)
-        evidence = replace(evidence, is_running=_is_running(member, installation, diagnosis))
+        basics = replace(
+            with_diagnosis(_read_settings(installation), diagnosis),
+            is_running=has_live_process(member, installation, diagnosis),
+        )
 
-        if evidence.obstacle is None and not host.pod and (mark := read_wrong_keys(host)):
-            # A repair has stopped it. Its log names no cause, and its files are no history to choose.
-            return Visit(evidence=replace(evidence, wrong_keys=mark), installation=installation)
-        if evidence.obstacle is None:  # otherwise its disk is not mounted, and its files say nothing
-            if evidence.is_running:
-                evidence = self.data_check.check_running(evidence, member, host)
-            else:
-                evidence = self.data_check.check_stopped(evidence, member, host, diagnosis.message_id)
-            evidence = CauseSearch(
-                texts=self.texts,
-                member=member,
-                installation=installation,
-                evidence=evidence,
-                message_id=diagnosis.message_id,
-                has_quorum=self.facts.has_quorum,
-            ).run()
-        if evidence.obstacle is not None and diagnosis.message_id in DATA_MESSAGES:
-            diagnosis = replace(diagnosis, message_id="")  # its advice, a repair of the data, would not help
-        return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+        is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings` finds
+        if is_unmounted:  # the files at the mount point are not the member's data
+            return _visit_with_log(installation, basics, diagnosis)
+        if not host.pod and (mark := read_wrong_keys(host)):
+            # A repair has stopped it, because its keys failed the verification. Neither its log nor its data matter.
+            return Visit(evidence=replace(basics, wrong_keys=mark), installation=installation)
+        evidence = self._find_cause(member, installation, basics, diagnosis.message_id)
+        return _visit_with_log(installation, evidence, diagnosis)
+
+    def _find_cause(
+        self, member: MemberFacts, installation: Installation, basics: HostEvidence, message_id: str
+    ) -> HostEvidence:
+        """Check the data, and then look for an obstacle. Which obstacles matter depends on the state of the data."""
+        if basics.is_running:
+            with_data = self.data_check.check_running(basics, member, installation.host)
+        else:
+            with_data = self.data_check.check_stopped(basics, member, installation.host, message_id)
+        return CauseSearch(
+            texts=self.texts,
+            member=member,
+            installation=installation,
+            evidence=with_data,
+            message_id=message_id,
+            has_quorum=self.facts.has_quorum,
+        ).run()
 
     def _read_log(self, host: MemberHost) -> MemberDiagnosis:
+        """Read the member's last error. A client's bad certificate is no fault of the member, and is left out."""
         diagnosis = diagnose_member(host, self.texts)
         if is_about_other_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
             return replace(diagnosis, log_line="", message_id="")
         return diagnosis
 
 
+def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Visit:
+    """Build the result. Beside an obstacle, a logged error about the data is dropped: its repair would not help."""
+    if evidence.obstacle is not None and diagnosis.message_id in DATA_MESSAGES:
+        diagnosis = replace(diagnosis, message_id="")
+    return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
+
+
+def _wait_for_starting_container(host: MemberHost) -> None:
+    """Wait until a pod's container has crashed or lasted, so that its log shows the outcome."""
+    supervisor_of(host).has_files_in_use()  # it blocks until that is known
+
+
 # ---- the installation
 
 
 def _find_installation(member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool) -> Installation:
+    """Look for the member on its host, and try once more if that host's address may have changed."""
     known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
     installation = inspect_installation(known, settings)
     if has_new_address and installation.problem is not None and installation.server is None:
@@ -206,7 +242,7 @@ def _unmanaged(installation: Installation) -> Visit:
 
 
 def _read_settings(installation: Installation) -> HostEvidence:
-    """Begin the evidence for a confirmed installation."""
+    """Begin the evidence for a confirmed installation: its settings, and whether its disk is mounted."""
     host, server = installation.host, installation.server
     evidence = HostEvidence(
         access=HostAccess.EXAMINED,
@@ -227,54 +263,7 @@ def _find_deleted_file(installation: Installation) -> str:
     try:
         require_intact_files(installation)
     except Problem as problem:
-        if problem.id != "files-deleted":
+        if problem.id != _FILES_DELETED:
             raise
         return str(problem.facts["path"])
     return ""
-
-
-# ---- the process and its log
-
-
-def _is_known_to_be_stopped(installation: Installation) -> bool:
-    """Whether the host proves that a member which cannot be asked from here has no process."""
-    if installation.running is not None:
-        return False
-    if installation.service is not None:
-        return True
-    supervisor = supervisor_of(installation.host)
-    return supervisor.starts_stored_settings and not supervisor.state().running
-
-
-def _is_running(member: MemberFacts, installation: Installation, diagnosis: MemberDiagnosis) -> bool:
-    if installation.service is not None:  # a distribution's unit runs more than etcd
-        return installation.running is not None
-    if diagnosis.is_fatal and not member.health.is_running:  # a restarted process is about to fail again
-        return False
-    return diagnosis.running
-
-
-def _with_diagnosis(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> HostEvidence:
-    evidence = replace(
-        evidence,
-        log_command=diagnosis.log_command,
-        logs_rejection=diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line,
-        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES,
-    )
-    if not diagnosis.is_fatal:
-        return evidence
-    return replace(
-        evidence,
-        has_failed=True,
-        has_failed_on_settings=diagnosis.message_id in _SETTINGS_MESSAGES,
-        reason=diagnosis.log_line or diagnosis.state,
-    )
-
-
-def is_about_other_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset[str]) -> bool:
-    """Whether the logged certificate error concerns a client, such as balsadm itself, and not a member."""
-    if diagnosis.message_id not in _CERTIFICATE_MESSAGES or diagnosis.is_fatal:
-        return False
-    if name := _REQUIRED_NAME.search(diagnosis.log_line):
-        return name[1] not in peer_hosts
-    return "on client endpoint" in diagnosis.log_line

@@ -13,5 +13,6 @@ members.py           rules for single members of a cluster that has a quorum
 history_choice.py    the rule for a copy that has writes which the cluster lacks
 sources.py           rules that choose the data of a new cluster
 
+history_sides.py     the two sides of a choice between histories; history_repair.py, the action after it
 copy_order.py        which copy is the best; rebuilds.py turns the chosen one into an action
 """

@@ -10,6 +10,9 @@ Only the operator knows which history the applications need, so the rule has an 
     otherwise                                `recover --from`, with the side that keeps more keys
 
 If the members are only stopped, and no file is better than their data, the rule waits until they have been started.
+
+A rival is a running server with a history of its own, such as a member restarted with --force-new-cluster.
+`history_sides.py` determines the two sides, and `history_repair.py` the action.
 """
 
 from __future__ import annotations
@@ -18,25 +21,21 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
-from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.survey.readings.host import Rival
+from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table import blockers, members
 from balsad.balsadm.survey.table.actions import (
-    KeepCurrent,
     Rebuild,
     RecoverMember,
     RecoveryAction,
-    Reset,
 )
 from balsad.balsadm.survey.table.case import (
-    INTACT,
     Case,
     names_of,
 )
 from balsad.balsadm.survey.table.copy_order import ranked
-from balsad.balsadm.survey.table.rebuilds import member_copy, rebuild_from, reunited_members
+from balsad.balsadm.survey.table.history_repair import keep_chosen_history
+from balsad.balsadm.survey.table.history_sides import competing_copies, members_on_our_side, our_copy
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,
@@ -48,101 +47,25 @@ from balsad.balsadm.survey.table.situation import (
 
 def other_histories(case: Case) -> Iterator[Situation]:
     """Offer the choice between the cluster's data and the copies that compete with it."""
-    others = _competing_copies(case)
-    our_members = _our_members(case, others)
+    others = competing_copies(case)
+    our_members = members_on_our_side(case, others)
     if not others or not our_members:
         return
 
     action = None
     if case.answers.source:
-        action = _keep_chosen_history(case, others)
+        action = keep_chosen_history(case, others)
         yield from _prerequisites(case, action)
 
-    situation = _advise(case, _our_copy(case.facts, our_members), others)
+    situation = _advise(case, our_copy(case.facts, our_members), others)
     if situation is not None:
         yield replace(situation, action=action).with_facts(ours=", ".join(names_of(our_members)))
-
-
-# ---- the two sides
-
-
-def _competing_copies(case: Case) -> list[DataCopy]:
-    """List the copies that the operator could prefer to the current data, the best first."""
-    facts = case.facts
-    copies: dict[str, DataCopy] = {}
-    for copy in facts.copies:
-        # If a new cluster is needed, `sources.py` chooses among files and damaged members.
-        is_intact_server = copy.is_server and not copy.is_damaged
-        if copy.is_missed and (case.can_serve or is_intact_server):
-            copies[copy.name] = copy
-    for rival in facts.rivals:
-        copies[rival.name] = _rival_copy(facts, rival)
-
-    # With `--from MEMBER`, the operator decides between different hashes, instead of the majority.
-    if not copies and case.answers.source in names_of(facts.members):
-        for member in facts.divergent_members:
-            copies[member.name] = member_copy(facts, member)
-    return sorted(ranked(copies.values()), key=_urgency)
-
-
-def _urgency(copy: DataCopy) -> int:
-    """Sort an uncompared server first: it may have the most keys. Such a file is last: no choice discards it."""
-    if copy.unknown is None:
-        return 0
-    return -1 if copy.is_server else 1
-
-
-def _rival_copy(facts: Facts, rival: Rival) -> DataCopy:
-    """Describe a rival as a copy, with the result of its comparison if the survey has made one."""
-    copy = facts.copy_named(rival.name)
-    if copy is None:
-        kind = CopyKind.MEMBER if rival.name in names_of(facts.members) else CopyKind.UNLISTED
-        copy = DataCopy(kind=kind, name=rival.name, relation=Relation.UNKNOWN)
-    for server in facts.unlisted_servers:
-        if server.name == rival.name:
-            copy = replace(copy, peer_url=server.peer_urls[0])
-    if rival.listed_peer_url is not None:
-        copy = replace(copy, kind=CopyKind.MEMBER, peer_url=rival.listed_peer_url)
-    if rival.is_twin and copy.relation in (Relation.PREDECESSOR, Relation.SUCCESSOR):
-        # Twins were started side by side, so their keys decide, and not which of them was the first.
-        copy = replace(copy, relation=Relation.DIVERGED)
-    return replace(copy, revision=rival.revision, is_running=True)
-
-
-def _our_members(case: Case, others: Sequence[DataCopy]) -> list[MemberFacts]:
-    """List the members that have the cluster's current data."""
-    facts = case.facts
-    candidates = case.having(*INTACT)
-    if facts.has_quorum:
-        candidates = [member for member in candidates if member.responds]
-
-    # Rival members can outvote the others' hash, but fewer than a quorum cannot replace them.
-    rival_members = [rival for rival in facts.rivals if rival.is_member]
-    if rival_members and len(rival_members) < case.quorum:
-        candidates += facts.divergent_members
-
-    competing = {copy.name for copy in others}
-    return [member for member in candidates if member.name not in competing]
-
-
-def _our_copy(facts: Facts, our_members: Sequence[MemberFacts]) -> DataCopy:
-    """Choose the member that stands for the current data: if possible, the one with which the copies were compared."""
-    cloned_ids = {member.host.data_of for member in facts.members}  # what they report may come from their clones
-    reliable = [member for member in our_members if member.id not in cloned_ids]
-    copies = ranked(member_copy(facts, member) for member in reliable or our_members)
-    for copy in copies:
-        if copy.relation is Relation.CURRENT:
-            return copy
-    return copies[0]
-
-
-# ---- the advice
 
 
 def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation | None:
     """Apply the table at the top. Returns None if the members should be started first."""
     facts, theirs = case.facts, others[0]
-    is_ours_first = _can_merge(theirs) or _is_ours_better(facts, ours, theirs)
+    is_ours_first = _can_merge(theirs) or _is_ours_better(facts, ours, theirs)  # a merge keeps our data
     are_all_files = not any(copy.is_server for copy in others)
     if is_ours_first and are_all_files and not facts.has_quorum and not case.answers.source:
         return None  # a start discards no file, and a merge needs a serving cluster
@@ -157,7 +80,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
         elif facts.has_quorum:
             read = command_line("balsadm", "diff", "--from", theirs.name)
         else:
-            read = go_back
+            read = go_back  # `diff` needs a serving cluster, but a dry run reads the copy too
         choice = replace(choice, id=SituationId.UNCOMPARED, command=read, otherwise=keep)
         return choice.with_facts(reason=theirs.unknown.reason)
 
@@ -212,49 +135,25 @@ def _can_merge(copy: DataCopy) -> bool:
 
 
 def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
+    """Whether to advise keeping the current data."""
     if theirs.comparison is None:
         return True  # nothing replaces the current data without a comparison
 
     # An unrelated cluster may have taken over a member's address. However many keys it has, they are not ours.
     is_unrelated = not theirs.comparison.is_related and theirs.relation is Relation.DIVERGED
-    is_second_cluster = any(rival.name == theirs.name and not rival.is_member for rival in facts.rivals)
-    is_at_our_address = is_second_cluster and theirs.name in names_of(facts.members)
-    is_recorded = bool(facts.recorded_id) and facts.recorded_id == ours.cluster_id
-    if is_unrelated and is_at_our_address and (facts.has_quorum or is_recorded):
+    if is_unrelated and _is_second_cluster_at_our_address(facts, theirs) and _is_intended_cluster(facts, ours):
         return True
     return ranked([ours, theirs])[0] is ours
 
 
-# ---- the action, once the operator has chosen
+def _is_second_cluster_at_our_address(facts: Facts, copy: DataCopy) -> bool:
+    is_second_cluster = any(rival.name == copy.name and not rival.is_member for rival in facts.rivals)
+    return is_second_cluster and copy.name in names_of(facts.members)  # a rival is named after the member there
 
 
-def _keep_chosen_history(case: Case, others: Sequence[DataCopy]) -> RecoveryAction:
-    """Return the smallest repair that continues with the data that `--from` names."""
-    facts, source = case.facts, case.answers.source
-    servers = [copy for copy in others if copy.is_server]
-    keeps_ours = source in names_of(facts.members) and all(copy.name != source for copy in others)
-    if keeps_ours and not servers:
-        return KeepCurrent()
-    if keeps_ours and source not in facts.divergent and _can_rejoin_one_by_one(facts):
-        return RecoverMember(servers[0].name, servers[0].peer_url)
-
-    gone = tuple(name for name in names_of(facts.members) if name in case.answers.gone)
-    return replace(rebuild_from(case, source, Reset), gone=gone, members=reunited_members(facts, servers))
-
-
-def _can_rejoin_one_by_one(facts: Facts) -> bool:
-    """Whether the other servers can become members while the cluster keeps serving."""
-    if not facts.has_quorum or facts.mislisted_members:
-        return False
-    serving = [member for member in facts.voters if member.health.is_serving]
-    has_failed_voter = len(serving) < len(facts.voters)
-    if has_failed_voter and len(serving) <= quorum_of(len(facts.voters)):
-        if any(rival.is_member for rival in facts.rivals):
-            return False  # the quorum depends on a member that would be replaced
-    unlisted = [rival for rival in facts.rivals if _rival_copy(facts, rival).kind is not CopyKind.MEMBER]
-    if len(unlisted) == 1 and unlisted[0].is_empty:
-        return bool(_rival_copy(facts, unlisted[0]).peer_url)
-    return not unlisted  # all members of a second cluster must stop together
+def _is_intended_cluster(facts: Facts, ours: DataCopy) -> bool:
+    """Whether our side is evidently the cluster that the operator means: it serves, or has the cluster file's ID."""
+    return facts.has_quorum or (bool(facts.recorded_id) and facts.recorded_id == ours.cluster_id)
 
 
 def _prerequisites(case: Case, action: RecoveryAction) -> Iterator[Situation]:

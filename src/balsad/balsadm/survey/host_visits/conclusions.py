@@ -1,0 +1,56 @@
+"""Adds the results of the visits to the facts. A host can disprove what the members' API has suggested. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
+from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, Unread
+from balsad.balsadm.survey.readings.host import HostAccess, Stranger
+
+
+def with_visits(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
+    """Add the evidence of the hosts, and correct the verdicts that it contradicts."""
+    members = tuple(_with_visit(member, visits.get(member.name)) for member in facts.members)
+    unread = list(facts.unread)
+    for member in members:
+        if member.host.access.has_failed:
+            unread.append(Unread(source="hosts", about=member.name, reason=member.host.reason))
+        elif member.host.unread_files is not None:
+            unread.append(Unread(source="hosts", about=member.name, reason=member.host.unread_files.reason))
+    diagnoses = tuple(visit.diagnosis for visit in visits.values() if visit.diagnosis is not None)
+    return replace(
+        facts, state=_corrected_state(facts, members), members=members, diagnoses=diagnoses, unread=tuple(unread)
+    )
+
+
+def _with_visit(member: MemberFacts, visit: Visit | None) -> MemberFacts:
+    if visit is None:
+        return member
+    host = visit.evidence
+    member = replace(member, host=host, start=visit.start)
+    if member.health is Health.UNREACHABLE and host.access is HostAccess.EXAMINED and not host.is_running:
+        return replace(member, health=Health.STOPPED)  # the probes have only assumed that it runs
+    if member.health is Health.UNSTARTED and host.is_running and host.other_cluster_id is not None:
+        # The server that should have joined runs with the data of another cluster.
+        return replace(member, stranger=Stranger(name=host.installed_name, cluster_id=host.other_cluster_id))
+    return member
+
+
+def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterState | None:
+    """Return the verdict on the cluster, given its members as they are after the visits."""
+    if facts.state is None:
+        return None
+    if any(before.health is not after.health for before, after in zip(facts.members, visited, strict=True)):
+        # A member that was assumed to serve is stopped.
+        return LOWERED_STATES.get(facts.state, facts.state)
+
+    # Members that run, but cannot be asked, may well have a quorum.
+    running = [member for member in visited if member.host.is_running and not member.is_learner]
+    is_any_hidden = any(member.host.is_hidden_from_clients for member in running)
+    if facts.state is ClusterState.NO_QUORUM and is_any_hidden and len(running) >= quorum_of(len(facts.voters)):
+        return ClusterState.UNKNOWN
+    return facts.state
