@@ -292,7 +292,7 @@ NAMES: dict[str, str] = {
     },
     "balsad.balsadm.doctor.health:look": "probe_facts",
     "balsad.balsadm.doctor.health:noted_members": "recorded_members",
-    "balsad.balsadm.doctor.health:refuse_ended": "refuse_expired_certificates",
+    "balsad.balsadm.doctor.health:refuse_ended": "balsad.balsadm.doctor.repair_checks:refuse_expired_certificates",
     "balsad.balsadm.doctor.health:first_facts": "initial_facts",
     "balsad.balsadm.doctor.machine:look": "inspect_machine",
     "balsad.balsadm.survey.readings.cluster:AsideDir": "OldDataDir",
@@ -332,6 +332,14 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
             "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
         },
         "cli.operation": {"refuse_for_pods": "invocation.launcher:refuse_for_pods"},
+        "doctor.checks.members": {
+            name: f"doctor.checks.urls:{name}"
+            for name in ("url_scheme", "peer_url", "client_url_shared", "name_mismatch")
+        },
+        "doctor.health": {
+            name: f"doctor.repair_checks:{name}"
+            for name in ("refuse_expired_certificates", "refuse_different_keys", "report_hidden", "report_removed_pods")
+        },
         "guard.history": {"Facts": "guard.history:ClusterView"},
         "guard.rules": {"Situation": "guard.rules:RuleInputs"},
         "survey.member_files.histories": {"Verdict": "survey.member_files.histories:Match"},

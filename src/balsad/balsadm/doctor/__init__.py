@@ -1,6 +1,8 @@
 """The doctor: present and impending problems of a cluster. `health.examine` is the entry point.
 
 health.py        gathers the facts that the requested checks need, and runs the checks
+repair_checks.py single checks before and after a repair
+collection.py    the order in which the sources of facts are read
 checks/          pure functions from facts to findings, each with its remedy
 causes.py        groups findings by root cause
 gather.py        facts from the cluster: members, metrics, hashes, certificates

@@ -1,4 +1,7 @@
-"""Grouping of findings by root cause, so that one fault gives one finding with its symptoms under it."""
+"""Grouping of findings by root cause, so that one fault gives one finding with its symptoms under it.
+
+Example: an expired certificate explains `no-leader`, which explains each `member-down`. Only `cert-expiry` remains.
+"""
 
 from __future__ import annotations
 
@@ -62,7 +65,7 @@ def _explains(cause: Finding, check: Check, finding: Finding, *, has_quorum: boo
 def _certificate_explains(cause: Finding, finding: Finding, *, has_quorum: bool) -> bool:
     """Whether a certificate explains a finding. An invalid one gets a running member rejected, but stops none."""
     if cause.id == "cert-expiry" and cause.severity != "error":
-        return False
+        return False  # it has not expired yet
     if finding.id == "member-down":
         return finding.about == cause.about and finding.facts.get("state") in ("tls-rejected", "partitioned")
     if finding.id == "no-leader":

@@ -15,6 +15,7 @@ from typing import Final
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table import (
     blockers,
+    clones,
     history_choice,
     members,
     moved_hosts,
@@ -99,7 +100,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Stop it, and run `recover` again",
         ),
         TableRule(
-            blockers.clones,
+            clones.cloned_members,
             (Id.CLONE,),
             "A member has run on a copy of another member's data",
             "Stop it, restart the other, and run `recover` again",

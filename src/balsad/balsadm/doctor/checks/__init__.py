@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.doctor.causes import group_by_cause
-from balsad.balsadm.doctor.checks import availability, certificates, members, recovery, resources, setup
+from balsad.balsadm.doctor.checks import availability, certificates, members, recovery, resources, setup, urls
 from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
 from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
@@ -210,12 +210,10 @@ CHECKS: Final[dict[str, Check]] = {
         alerting=Alerting.EXPECTED_OF_RESTART | Alerting.EXPECTED_OF_REPLACEMENT,
     ),
     "version-mixed": Check(members.version_mixed, severity=WARNING, alerting=Alerting.EXPECTED_OF_OPERATION),
-    "url-scheme": Check(members.url_scheme, (MACHINE,), severity=WARNING),
-    "peer-url": Check(members.peer_url, (PEER_PORTS,), severity=WARNING),
-    "client-url-shared": Check(members.client_url_shared, severity=WARNING, in_status=True),
-    "name-mismatch": Check(
-        members.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT
-    ),
+    "url-scheme": Check(urls.url_scheme, (MACHINE,), severity=WARNING),
+    "peer-url": Check(urls.peer_url, (PEER_PORTS,), severity=WARNING),
+    "client-url-shared": Check(urls.client_url_shared, severity=WARNING, in_status=True),
+    "name-mismatch": Check(urls.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
     **_from_hosts("flags-ignored"),
     "no-compaction": Check(resources.no_compaction, (METRICS,), severity=WARNING),
     "fragmented": Check(resources.fragmented, severity=WARNING),

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.doctor.health import refuse_expired_certificates, report_hidden
+from balsad.balsadm.doctor.repair_checks import refuse_expired_certificates, report_hidden
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.installed_program import ProgramTooOld
 from balsad.balsadm.hosts.model.host import MemberHost

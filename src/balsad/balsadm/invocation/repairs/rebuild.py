@@ -12,7 +12,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
-from balsad.balsadm.doctor.health import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.doctor.repair_checks import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
 from balsad.balsadm.hosts.survey_cache import surveying_once

@@ -11,7 +11,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import cluster_health
-from balsad.balsadm.doctor.health import report_removed_pods
+from balsad.balsadm.doctor.repair_checks import report_removed_pods
 from balsad.balsadm.history.moments import revision_at
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.invocation.context import Context

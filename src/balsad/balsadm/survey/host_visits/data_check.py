@@ -1,4 +1,13 @@
-"""Determines whether a member's files are present, intact and its own. All methods raise Problem."""
+"""Determines whether a member's files are present, intact and its own. All methods raise Problem.
+
+The result is `HostEvidence.data`:
+
+    MISSING    the data directory is empty
+    DAMAGED    the WAL or the db file is unreadable or absent, or etcd has logged that it is
+    OUTDATED   the files are those of another member (`data_of`), of another cluster, or of a removed member
+    PRESENT    none of these
+    UNKNOWN    the files were not read, or a running member is writing them
+"""
 
 from __future__ import annotations
 
@@ -53,13 +62,14 @@ class DataCheck:
         if not host.pod:
             evidence = self._read_files(evidence, member, host)
             if evidence.data in (DataState.MISSING, DataState.DAMAGED) and evidence.revision is None:
+                # There is no readable db file, so `data-dir` may point to the wrong place.
                 evidence = replace(evidence, other_data_dir=obstacles.data_nearby(host))
-        elif self.depth is Depth.REPAIR:
+        elif self.depth is Depth.REPAIR:  # only `recover` may start a helper pod
             try:
                 evidence = self._read_volume(evidence, member, host)
             except FilesInUse:  # Kubernetes has started it meanwhile
                 return replace(evidence, is_running=True)
-        if evidence.obstacle is not None:
+        if evidence.obstacle is not None:  # the pod's user cannot read the files, which explains any logged error
             return evidence
         return self._with_logged_error(evidence, message_id)
 
@@ -79,6 +89,7 @@ class DataCheck:
         can_join = self.has_quorum and (read.revision is None or read.has_empty_store)
         if read.lacks_log and not can_join and not member.responds:
             return read
+        # Keep the revision and the index, but no verdict: the files may have changed while they were read.
         return replace(read, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
 
     def _read_volume(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
@@ -128,7 +139,7 @@ class DataCheck:
             log_index=position.index or None,
             has_served=any(listed.id == owner_id and listed.client_urls for listed in position.members),
         )
-        if not position.fingerprint:
+        if not position.fingerprint:  # it has no files
             return replace(evidence, data=DataState.MISSING)
 
         # The owner comes first: a copy of a running member's directory is often damaged too.
@@ -141,7 +152,8 @@ class DataCheck:
             evidence = replace(evidence, other_cluster_id=cluster_id)
 
         damage = self._find_damage(position)
-        if damage is None or (evidence.data_of and evidence.is_running):
+        runs_on_foreign_data = bool(evidence.data_of) and evidence.is_running  # files in use may only seem damaged
+        if damage is None or runs_on_foreign_data:
             return evidence
         return replace(
             evidence, data=DataState.DAMAGED, reason=damage, lacks_log=placement.lacks_log(position.fingerprint)

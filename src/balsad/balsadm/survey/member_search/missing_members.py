@@ -3,6 +3,9 @@
 That flag keeps the cluster ID and removes all members but one, so the rest looks like a healthy cluster. The API does
 not show how members were removed. A removal counts as deliberate if balsadm made it, if more than one member remained,
 or if the remaining member has not been restarted since the others were recorded.
+
+The records are the member lists that balsadm has seen, oldest first. With records of {n1, n2, n3} and then {n1}, and
+n1 restarted since the first, n2 and n3 are missing. Without such records, the cluster file's surplus entries decide.
 """
 
 from __future__ import annotations
@@ -46,12 +49,12 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
         return None
     is_other_cluster = session.recorded_id not in ("", current.cluster_id)
     if is_other_cluster or not any(member.is_healthy for member in members):
-        return None
+        return None  # `cluster-mismatch` or `no-leader` reports that
 
     advertised = {address(url) for member in current.members for url in member.client_urls}
     extra_endpoints = [url for url in config.endpoints if address(url) not in advertised]
     extra_names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
-    if not extra_endpoints and not extra_names:
+    if not extra_endpoints and not extra_names:  # the cluster file agrees with the member list
         return None
     removed = _removed_by_force(session, members, current)
     if isinstance(removed, Unknown):
@@ -90,14 +93,14 @@ def _removed_by_force(
     before, after = removal
     remaining_ids = _ids_of(before) & _ids_of(after)
     if len(remaining_ids) != 1 or after.source.startswith(_REMOVING_COMMANDS):
-        return []
+        return []  # the flag leaves exactly one member, and balsadm removes members only on request
     survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
     if survivor is None:
         return []
     was_restarted = _was_restarted(session, survivor, since=before.at)
     if isinstance(was_restarted, Unknown):
         return was_restarted
-    if not was_restarted:
+    if not was_restarted:  # the flag takes effect only at a start
         return []
 
     current_urls = {url for member in current.members for url in member.peer_urls}

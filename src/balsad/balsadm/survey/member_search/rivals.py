@@ -5,6 +5,12 @@ A server is a rival if all three hold:
     it belongs here     it has a member's address, lists one of the members, or is set up for this cluster
     it is separate      it has another cluster ID, or the same ID with a leader and a member list of its own
     it matters          it has writes, or it accepts them and no other rule would notice it
+
+The usual rival is a member that was restarted with --force-new-cluster. Two special cases have names:
+
+    twin       a rival with the same IDs as a member: a package has started a cluster of one on each host
+    stranger   a server that was added with `member add`, but runs another cluster. Its entry in the member list stays
+               nameless. It is also a rival if it has writes
 """
 
 from __future__ import annotations
@@ -36,6 +42,7 @@ _RECORDS_ASKED: Final = 3
 def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()) -> Facts:
     """Add the rivals, the strangers at nameless members' addresses, and the result for each unexplained endpoint.
 
+    `asks_former`: also ask at the addresses of former members, which is slow if their hosts are off.
     `related` are the endpoints of servers whose settings or files name this cluster's members.
     """
     unexplained = _unadvertised(facts, facts.endpoints)
@@ -87,6 +94,7 @@ def _suspect_endpoints(facts: Facts) -> list[str]:
             urls.append(member.endpoint)
         elif member.health is Health.UNSTARTED:
             urls += likely_client_urls(member.peer_urls, known_urls)
+    # Two leaders may mean two clusters with one ID.
     leaders = [member.endpoint for member in facts.members if member.role == "leader"]
     return urls + leaders if len(leaders) > 1 else urls
 
@@ -127,13 +135,16 @@ def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Riv
     our_peer_urls = [url for member in facts.members for url in member.peer_urls]
     shares_address = named is not None or report.member_at(our_peer_urls) is not None
     is_set_up_here = report.endpoint in related
+    # It belongs here.
     if not shares_address and not is_set_up_here:
         return None
 
+    # It is separate.
     is_twin = _is_twin(report, facts)
     if not (_is_other_cluster(report, facts) or is_twin or _has_split_off(report, facts)):
         return None
 
+    # It matters. An empty server does only if it has a leader, and clients may take it for this cluster.
     if report.revision <= EMPTY_REVISION:
         if named is not None or nameless is not None:
             return None  # it is a member without data

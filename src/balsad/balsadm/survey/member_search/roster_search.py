@@ -1,6 +1,14 @@
 """Gathers member lists for the roster: from the servers that respond, and from the files on the hosts.
 
 A lead is a name or an address at which a member may be. Each list that is found supplies further leads.
+
+For example, the only endpoint leads to n1's host. The files there list n1 and n2, and n2's newer files also list n3.
+
+`roster.py` calls the steps in the order of their cost, and stops once it knows the members:
+
+    ask_servers           the API; enough if `is_confirmed_by_quorum`
+    visit_hosts           the WAL and the db file on each host
+    salvage_member_list   what is left in damaged files
 """
 
 from __future__ import annotations
@@ -44,10 +52,12 @@ class RosterSearch:
         self._in_use: dict[KnownMember, MemberHost] = {}
         """The leads whose files cannot be read while their pods run."""
         self._origins_read: set[tuple[str, str]] = set()
+        """The ssh address and the path of each data directory that `_read_rebuilds` has read."""
         self._configured: list[KnownMember] = []
         """The members in the settings on the endpoints' hosts, if no data there lists any."""
 
         config = session.connection.cluster
+        # Prefer the records of the cluster whose ID the cluster file has.
         own_records = [record for record in session.recorded if session.recorded_id in ("", record.cluster_id)]
         records = own_records or session.recorded
         self.evidence = RosterEvidence(
@@ -95,7 +105,7 @@ class RosterSearch:
         if self._known_members():
             return
         connection = self._session.connection
-        if connection.detected is not None:
+        if connection.detected is not None:  # the cluster was found through this machine's member
             if not connection.detected.stored_members:  # it may be in a crash loop on an empty directory
                 self.evidence.endpoints += connection.detected.initial_endpoints
         elif connection.statefulset is None:
@@ -106,6 +116,7 @@ class RosterSearch:
         return [*self.evidence.newest_list().members, *self.evidence.record.members]
 
     def _follow_leads(self) -> None:
+        """Visit hosts in rounds, until the lists that were found name no new one."""
         while leads := self._next_leads():
             self._visited.update((lead.name, lead.peer_urls) for lead in leads)
             for found in on_all(leads, self._examine):
@@ -133,6 +144,7 @@ class RosterSearch:
 
         if members:
             return []
+        # Those with client URLs are on the endpoints' hosts, which were visited above.
         return self._unvisited(member for member in self._configured if not member.client_urls)
 
     def _unvisited(self, leads: Iterable[KnownMember]) -> list[KnownMember]:
@@ -144,9 +156,13 @@ class RosterSearch:
         return list(distinct.values())
 
     def _examine(self, lead: KnownMember) -> list[FoundData]:
-        """Read the data directories that a lead points to. Runs in a thread."""
+        """Read the data directories that a lead points to. Runs in a thread.
+
+        A lead that cannot be read goes into `evidence.unreachable` or, for a running pod, into `_in_use`.
+        """
         settings = self._session.connection.host_settings(lead.name)
         installation = inspect_installation(replace(lead, name=lead.name or lead.id), settings)
+        # Without a confirmed data directory, take any whose name or port fits. It may be another cluster's.
         is_exact = bool(installation.host.data_dir) or installation.installer.owns_files
         try:
             if isinstance(installation.problem, HostUnreachable):

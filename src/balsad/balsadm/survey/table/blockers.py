@@ -67,40 +67,6 @@ def _on_each_host(commands: Iterable[str]) -> str:
     return "; ".join(sorted(distinct, key=lambda line: line.startswith(("ssh ", "sudo ssh "))))
 
 
-# ---- a member that runs on a copy of another member's data
-
-
-def clones(case: Case) -> Iterator[Situation]:
-    """Have the operator stop each clone, and undo what it has done in the name of its original."""
-    by_id = {member.id: member for member in case.facts.members}
-    for clone in case.facts.members:
-        original = by_id.get(clone.host.data_of)
-        if original is None or original is clone or not clone.host.stop_command:
-            continue
-        if commands := _commands_against_clone(clone, original, case.facts.leader):
-            facts = {"original": original.id}
-            yield Situation(SituationId.CLONE, (clone.name,), " && ".join(commands), otherwise=RECOVER, facts=facts)
-
-
-def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: MemberFacts | None) -> list[str]:
-    """List what the operator must run. A clone publishes its name and URL for its original, until that restarts."""
-    needs_restart = original.start and _is_renamed(original, clone)
-    if not needs_restart:
-        return [clone.host.stop_command] if clone.host.is_running else []
-    if clone.host.is_running or original.host.is_running or leader is None:
-        return [clone.host.stop_command, original.start]
-    # The leader remembers the clone's longer log, and the original exits on that.
-    return [leader.start, original.start] if leader.start else [original.start]
-
-
-def _is_renamed(original: MemberFacts, clone: MemberFacts) -> bool:
-    """Whether the member list has the clone's name for its original."""
-    if not original.has_name:  # both have the same name in the list, so the survey uses their IDs
-        return True
-    has_clones_name = original.name == clone.host.installed_name and original.name != original.host.installed_name
-    return has_clones_name and original.host.is_running
-
-
 # ---- certificates
 
 
@@ -167,6 +133,8 @@ def _first_to_start(case: Case) -> list[MemberFacts]:
 
     Members that were rolled back to an older copy must not elect a leader without the one that has more. So until there
     is a leader, fewer than a quorum of the voters with shorter logs may run.
+
+    Example: the logs of n1, n2 and n3 end at 900, 500 and 500. n1 and n2 are started, so only n1 can win the election.
     """
     startable, running = case.having(*STARTABLE), case.having(*RUNNING)
     if case.facts.has_quorum:

@@ -1,4 +1,11 @@
-"""Which copies of the data still count, and which is advised first."""
+"""Which copies of the data still count, and which is advised first.
+
+A copy that no longer counts is "settled": it blocks nothing, and ranks last. There are two reasons:
+
+    declined   other data was chosen, as with `recover --from n1`, or by a later rebuild
+    outdated   it is an old unused file (a "leftover"), such as /var/lib/etcd.bak from last year's upgrade, and the
+               members' data has not been replaced recently
+"""
 
 from __future__ import annotations
 
@@ -40,7 +47,7 @@ def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     if copy.mark in choices.marks and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
     if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:
-        return True
+        return True  # a rebuild raises the revision above that of all copies which it gives up
     declined_until = choices.until.get(copy.kind)
     if declined_until is None or not copy.written_at:
         return False
@@ -56,15 +63,18 @@ class _Merit(NamedTuple):
     is_unsettled: bool
     """False if the operator has chosen against the copy, or it is outdated."""
     is_trusted: bool
+    """False for a file that another user could have written."""
     is_from_before_empty_start: bool
     """What clients have written to an emptied cluster does not outweigh the data that it has lost."""
     is_not_from_empty_start: bool
+    """False for a server that has started again from nothing, beside the cluster."""
     is_recent: bool
     """False for an old file of another history. After an outage has replaced the members' data, it is not outdated."""
     gained_keys: int
     is_current_history: bool
     """With as many keys on both sides, the current data stays."""
     is_end_of_its_history: bool
+    """False if a later copy continues it, as Tuesday's snapshot does Monday's."""
     usable_revisions: int
     preferred_kind: int
     is_intact: bool

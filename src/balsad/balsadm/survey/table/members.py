@@ -1,4 +1,8 @@
-"""Rules for a cluster that has a quorum."""
+"""Rules for a cluster that has a quorum.
+
+The rules are independent of each other; `situations.py` orders them. An action that is `offered` runs only once the
+operator has confirmed what no survey can know, such as that a member is not needed.
+"""
 
 from __future__ import annotations
 
@@ -119,13 +123,14 @@ def _nameless_member(member: MemberFacts) -> Situation:
         return offered(removal, SituationId.UNSTARTED, member.name)
 
     joining = RecoverMember(name, member.peer_urls[0])
+    # A server is set up there. With damaged data, or that of another cluster, it can never join by itself.
     if member.stranger is not None or host.data in (DataState.DAMAGED, DataState.OUTDATED):
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
     if host.is_running and (host.has_served or host.position is None):  # it may be serving at an unknown URL
         return Situation(SituationId.NOT_LISTENING, names, host.log_command, otherwise=joining.line)
-    if host.has_served:
+    if host.has_served:  # it is stopped, and its data shows that it was a working member
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
-    if host.data is DataState.MISSING and not host.is_running:
+    if host.data is DataState.MISSING and not host.is_running:  # added and installed, but not started
         return replace(offered(joining, SituationId.UNJOINED, member.name), otherwise=removal.line)
     return offered(removal, SituationId.UNSTARTED, member.name)
 

@@ -23,7 +23,7 @@ from balsad.balsadm.survey.table.case import (
 def rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuild:
     """Choose the kind of rebuild that can read `source`. `from_server` is the kind for the data of an intact server."""
     facts = case.facts
-    if any(rival.name == source for rival in facts.rivals):
+    if any(rival.name == source for rival in facts.rivals):  # a running server with another history
         return from_server(source)
 
     copy = _find_copy(facts, source)
@@ -35,7 +35,7 @@ def rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuild
         return RestoreCopy("latest", timeline=copy.timeline if needs_timeline else "")
     if copy.is_server and not copy.is_damaged:
         return from_server(source)
-    if copy.kind is CopyKind.MEMBER and not facts.has_quorum:
+    if copy.kind is CopyKind.MEMBER and not facts.has_quorum:  # it is damaged; `recover data` needs an outage
         return SalvageData(source) if len(facts.members) > 1 else SalvageData()
     return RestoreCopy(copy.usable_path, ssh=copy.ssh)
 
@@ -66,6 +66,8 @@ def reunited_members(facts: Facts, servers: Sequence[DataCopy]) -> tuple[str, ..
     """List the cluster's members together with these other servers and their peers, for `--members`.
 
     The result is empty if the member lists lead the planner to all of them anyway.
+
+    Example: after --force-new-cluster, n1 lists only itself. A rebuild from the stopped n2 brings back its peer n3 too.
     """
     if _are_in_member_lists(facts, servers):
         return ()
@@ -85,7 +87,7 @@ def reunited_members(facts: Facts, servers: Sequence[DataCopy]) -> tuple[str, ..
 def _are_in_member_lists(facts: Facts, servers: Sequence[DataCopy]) -> bool:
     """Whether each server is a listed member, or belongs to a rival cluster that shares an address with this one."""
     if any(rival.is_apart for rival in facts.rivals):
-        return False
+        return False  # only the settings on its host lead to it
     unlisted = {copy.name for copy in servers if copy.peer_url}
     return unlisted <= {rival.name for rival in facts.rivals}
 

@@ -9,8 +9,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
-from balsad.balsadm.survey.readings.cluster import Facts
-from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess
+from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import (
     Rebuild,
     RecoverQuorum,
@@ -25,9 +24,8 @@ from balsad.balsadm.survey.table.case import (
     gone_flag,
     names_of,
 )
-from balsad.balsadm.survey.table.copy_order import ranked
 from balsad.balsadm.survey.table.member_condition import Condition
-from balsad.balsadm.survey.table.rebuilds import member_copy, rebuild_from, reunited_members
+from balsad.balsadm.survey.table.rebuilds import rebuild_from, reunited_members
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,
@@ -37,6 +35,7 @@ from balsad.balsadm.survey.table.situation import (
     recover_with,
     repaired_by,
 )
+from balsad.balsadm.survey.table.source_candidates import is_best_source_a_survivor, is_survivor, ranked_sources
 from balsad.balsadm.survey.table.unexamined import ask_for_access_first
 
 
@@ -75,7 +74,7 @@ def unread_sources(case: Case) -> Iterator[Situation]:
     unread = [member for member in case.having(*STARTABLE) if member.known_revision is None]
     if unread and facts.restorable_revision is not None:  # they may have more or less than the backups
         yield Situation(SituationId.UNVISITED, names_of(unread), RECOVER)
-    elif not case.lost and not _is_best_source_a_survivor(case):
+    elif not case.lost and not is_best_source_a_survivor(case):
         yield Situation(SituationId.UNVISITED, names_of(case.having(Condition.WITHOUT_DATA)), RECOVER)
 
 
@@ -83,11 +82,11 @@ def absent_majority(case: Case) -> Iterator[Situation]:
     """Ask whether the unreachable and blank hosts are lost for good, or only have new addresses."""
     lost = names_of(case.lost)
     readdress = recover_with("--address", ",".join(f"{name}={ADDRESS}" for name in lost))
-    if len(lost) == len(case.facts.members):
+    if len(lost) == len(case.facts.members):  # no host is left to rebuild on
         restore = RestoreCopy("BACKUP", members=("NAME=URL",))
         yield Situation(SituationId.OUT_OF_REACH, lost, readdress, restore.line, question=Question.ADDRESS)
     elif not case.answers.gone.issuperset(lost):
-        if _is_best_source_a_survivor(case) and not case.having(Condition.BLANK):
+        if is_best_source_a_survivor(case) and not case.having(Condition.BLANK):
             command = RecoverQuorum(gone=lost).line
         else:  # only `recover` itself chooses other data, and installs members on blank hosts
             command = recover_with(*gone_flag(case.lost))
@@ -114,7 +113,8 @@ def unreadable_sources(case: Case) -> Iterator[Situation]:
 
 
 def _ask_to_read(case: Case, command: str) -> Situation:
-    copies = _ranked_sources(case)
+    """Advise `command`, or else to continue with the best copy that could be read."""
+    copies = ranked_sources(case)
     fallback = copies[0].name if copies and copies[0].is_trusted else "FILE"
     otherwise = recover_with("--from", fallback, *gone_flag(case.lost))
     return Situation(SituationId.UNCOMPARED, command=command, otherwise=otherwise, copies=tuple(copies))
@@ -122,26 +122,27 @@ def _ask_to_read(case: Case, command: str) -> Situation:
 
 def best_source(case: Case) -> Iterator[Situation]:
     """Advise a rebuild from the copy that keeps the most data."""
-    copies = _ranked_sources(case)
+    copies = ranked_sources(case)
     if not copies:
         return
     best, survivors = copies[0], names_of(case.having(*INTACT))
     from_survivors = RecoverQuorum(case.answers.source, names_of(case.lost))
 
-    if _is_survivor(best) or case.answers.source in survivors:
+    if is_survivor(best) or case.answers.source in survivors:
         replaced = names_of(case.having(Condition.WITHOUT_DATA) + case.lost)
         situation = repaired_by(from_survivors, SituationId.MAJORITY_WITHOUT_DATA, *replaced)
-    elif not best.is_trusted:  # it is only shown, with its owner
+    elif not best.is_trusted:  # another user could have written this file, so it is only shown
         situation = next(no_source(case))
-    elif survivors:
+    elif survivors:  # they have less than the best copy, and are the second choice
         situation = replace(_from_other_copy(case, best), otherwise=from_survivors.line)
-    else:
+    else:  # the second choice is of another kind, such as the backup after a damaged member
         second = next((copy.name for copy in copies if copy.kind is not best.kind), "FILE")
         situation = replace(
             _from_other_copy(case, best), otherwise=recover_with("--from", second, *gone_flag(case.lost))
         )
 
-    has_alternatives = len(copies) > 1 and not all(map(_is_survivor, copies))
+    # Show the copies only if the operator has a choice. Among survivors, the rebuild takes the newest log.
+    has_alternatives = len(copies) > 1 and not all(map(is_survivor, copies))
     if situation.action is None or has_alternatives:
         situation = replace(situation, copies=tuple(copies))
     yield situation.with_facts(survivors=", ".join(survivors), source=best.name, revision=best.revision)
@@ -174,65 +175,3 @@ def _new_cluster(case: Case, source: str) -> Rebuild:
     servers = [copy for copy in case.facts.copies if copy.name == source and copy.is_server]
     action = rebuild_from(case, source, RecoverQuorum)
     return replace(action, gone=names_of(case.lost), members=reunited_members(case.facts, servers))
-
-
-# ---- the candidates
-
-
-def _is_survivor(copy: DataCopy) -> bool:
-    return copy.kind is CopyKind.MEMBER and not copy.is_damaged
-
-
-def _is_best_source_a_survivor(case: Case) -> bool:
-    copies = _ranked_sources(case)
-    return bool(copies) and _is_survivor(copies[0]) and case.facts.unknown_backups is None
-
-
-def _ranked_sources(case: Case) -> list[DataCopy]:
-    """List all copies that a new cluster could be made of, the best first."""
-    facts = case.facts
-    intact = [member_copy(facts, member) for member in case.having(*INTACT)]
-    damaged = _salvageable_members(facts)
-    others = [copy for copy in facts.copies if copy.kind not in (CopyKind.MEMBER, CopyKind.BACKUP)]
-    if not intact and not damaged:
-        others += _rejected_members(facts)
-    if (backup := _latest_backup(facts)) is not None:
-        others.append(backup)
-    copies = ranked([*intact, *damaged, *others])
-
-    best_members = intact or damaged
-    if any(copy.revision for copy in best_members):
-        return copies
-    # Their data was not read, so no other copy is known to have more.
-    return best_members + [copy for copy in copies if copy not in best_members]
-
-
-def _salvageable_members(facts: Facts) -> list[DataCopy]:
-    copies = []
-    for member in facts.members:
-        copy = member_copy(facts, member)
-        is_failed_join = member.host.lacks_log and member.host.has_empty_store
-        if member.host.data is DataState.DAMAGED and not copy.is_unusable and not is_failed_join:
-            copies.append(copy)
-    return copies
-
-
-def _rejected_members(facts: Facts) -> list[DataCopy]:
-    """List the members whose data belongs to a removed member or another cluster. It may be all that is left."""
-    copies = []
-    for member in facts.members:
-        copy = member_copy(facts, member)
-        if member.host.data is DataState.OUTDATED and copy.revision > EMPTY_REVISION:
-            copies.append(replace(copy, kind=CopyKind.UNLISTED))
-    return copies
-
-
-def _latest_backup(facts: Facts) -> DataCopy | None:
-    """Describe what `restore latest` would yield, with its comparison if the survey has made one."""
-    health, revision = facts.newest_backups, facts.restorable_revision
-    if health is None or revision is None:
-        return None
-    backup = facts.copy_named("latest")
-    if backup is None or backup.comparison is None:
-        backup = DataCopy(kind=CopyKind.BACKUP, name="latest", revision=revision)
-    return replace(backup, path=health.target, written_at=health.stored_ms / 1000)

@@ -62,7 +62,7 @@ def _is_difference_undecided(facts: Facts) -> bool:
     """Whether members are known to differ, and no majority is known to agree."""
     if facts.divergent:
         return not all(divergence.is_outvoted for divergence in facts.divergent.values())
-    return any(rival.is_member for rival in facts.rivals)
+    return any(rival.is_member for rival in facts.rivals)  # it follows our leader, but has a higher revision
 
 
 def _is_minority_compared(case: Case) -> bool:

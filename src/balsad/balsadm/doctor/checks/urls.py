@@ -1,0 +1,180 @@
+"""Checks of the URLs and names in the member list, and that the settings agree with them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+from urllib.parse import urlsplit
+
+from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.doctor.checks.members import most_common
+from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.table.blockers import url_test_command
+
+_DEFAULT_PEER_PORT: Final = "2380"
+_REFUSED: Final = "connection refused"
+
+
+def url_scheme(facts: Facts) -> Iterator[Finding]:
+    """Report a mix of http and https: among the members, or between them and the endpoints or local flags."""
+    for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
+        yield _scheme_finding(url, correct, facts.etcdctl("member", "update", member.id, f"--peer-urls={correct}"))
+    for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
+        yield _scheme_finding(url, correct, f"--advertise-client-urls={quote(correct)}")
+
+    client_urls = [url for member in facts.members for url in member.client_urls]
+    corrections = _scheme_corrections(facts.endpoints, client_urls)
+    endpoints = ", ".join(f'"{corrections.get(endpoint, endpoint)}"' for endpoint in facts.endpoints)
+    for url, correct in corrections.items():
+        yield _scheme_finding(url, correct, f"endpoints = [{endpoints}]")
+
+    peer_urls = [url for member in facts.members for url in member.peer_urls]
+    configured = list(urls_of(facts.flags, "initial-advertise-peer-urls"))
+    configured += [url for _, url in _initial_peers(facts.flags)]
+    for url, correct in _scheme_corrections(configured, peer_urls).items():
+        yield _scheme_finding(url, correct, _initial_cluster(facts))
+        break  # one remedy corrects them all
+
+
+def _minority_schemes(
+    facts: Facts, select_urls: Callable[[MemberFacts], Sequence[str]]
+) -> Iterator[tuple[MemberFacts, str, str]]:
+    """Yield each member that lacks the most common scheme, with its first URL and the corrected one."""
+    # A tie goes to the first scheme, which must not be that of a member that does not work.
+    by_health = sorted(facts.members, key=lambda member: member.health is not Health.HEALTHY)
+    common = most_common(_scheme_of(url) for member in by_health for url in select_urls(member))
+    for member in facts.members:
+        urls = select_urls(member)
+        if urls and all(_scheme_of(url) != common for url in urls):
+            yield member, urls[0], f"{common}://{address(urls[0])}"
+
+
+def _scheme_corrections(urls: Iterable[str], listed: Iterable[str]) -> dict[str, str]:
+    """Map each URL whose address is listed with another scheme to the listed URL."""
+    by_address = {address(url): url for url in listed if "://" in url}
+    corrections = {}
+    for url in urls:
+        correct = by_address.get(address(url))
+        if "://" in url and correct is not None and _scheme_of(url) != _scheme_of(correct):
+            corrections[url] = correct
+    return corrections
+
+
+def _scheme_of(url: str) -> str:
+    return url.partition(":")[0]
+
+
+def _scheme_finding(url: str, correct: str, remedy: str) -> Finding:
+    return Finding(id="url-scheme", about=url, remedy=remedy, facts={"wanted": correct})
+
+
+def peer_url(facts: Facts) -> Iterator[Finding]:
+    """Report a member that does not listen at its peer URL. Its open connections hide this until it needs a snapshot.
+
+    A firewall may keep this machine from the peer ports. So a failed connection counts only if another member's
+    succeeds, and only if it is refused or is to a host other than the one at which the member responds.
+    """
+    running = [member for member in facts.members if member.is_alive and member.peer_urls]
+    client_addresses = {address(url) for member in facts.members for url in member.client_urls}
+    can_reach_peers = any(not member.peer_error for member in running)
+    for member in running:
+        if _client_url_on_peer_port(facts, member) is not None:
+            continue  # `client_url_shared` reports it
+        url = member.peer_urls[0]
+        is_elsewhere = urlsplit(url).hostname != urlsplit(f"//{address(member.endpoint)}").hostname
+        fields = {"url": url, "id": member.id}
+        if all(address(url) in client_addresses for url in member.peer_urls):
+            fields["state"] = "client-port"
+        elif can_reach_peers and member.peer_error and (is_elsewhere or member.peer_error == _REFUSED):
+            fields["reason"] = member.peer_error
+        else:
+            continue
+        yield Finding(id="peer-url", about=member.name, remedy=url_test_command(url), facts=fields)
+
+
+def _client_url_on_peer_port(facts: Facts, member: MemberFacts) -> str | None:
+    """Find a client URL that is also the member's peer URL, if the client URL is the wrong one of the two.
+
+    A response there proves nothing, because etcd before 3.6 also serves gRPC on its peer port.
+    """
+    if member.host.peer_listen_urls:
+        peer_ports = set(map(_port_of, member.host.peer_listen_urls))
+    else:
+        # Its settings were not read. Assume the default, and the ports that any member uses only for peers.
+        peer_ports = {_DEFAULT_PEER_PORT}
+        for other in facts.members:
+            peer_ports |= set(map(_port_of, other.peer_urls)) - set(map(_port_of, other.client_urls))
+    for url in member.client_urls:
+        if address(url) in map(address, member.peer_urls) and _port_of(url) in peer_ports:
+            return url
+    return None
+
+
+def _port_of(url: str) -> str:
+    return address(url).rpartition(":")[2]
+
+
+def _advertise_flag(url: str) -> str:
+    return f"--advertise-client-urls={quote(url.partition(':')[0])}://HOST:PORT"
+
+
+def client_url_shared(facts: Facts) -> Iterator[Finding]:
+    """Find client URLs that are a peer URL, or that several members have."""
+    for member in facts.members:
+        if (url := _client_url_on_peer_port(facts, member)) is not None:
+            fields = {"state": "peer-port", "members": member.name}
+            yield Finding(id="client-url-shared", about=url, remedy=_advertise_flag(url), facts=fields)
+    yield from _urls_of_several_members(facts)
+
+
+def _urls_of_several_members(facts: Facts) -> Iterator[Finding]:
+    """Report a shared client URL that leaves a member without one of its own, unless it may be a load balancer's."""
+    urls = [url for member in facts.members for url in dict.fromkeys(member.client_urls)]
+    shared = [url for url, count in Counter(urls).items() if count > 1]
+    started = [member for member in facts.members if member.client_urls]
+    for url in shared:
+        members = [member for member in started if url in member.client_urls]
+        # Members on different hosts that advertise etcd's default, localhost, are misconfigured.
+        is_wrong_host = is_loopback(url, or_unspecified=True) and not all(map(is_loopback, members[0].peer_urls))
+        is_load_balancer = len(members) == len(started) and not is_wrong_host
+        lacks_own_url = any(set(member.client_urls) <= set(shared) for member in members)
+        if lacks_own_url and not is_load_balancer:
+            remedy = _advertise_flag(url)
+            fields = {"members": ", ".join(member.name for member in members)}
+            yield Finding(id="client-url-shared", about=url, remedy=remedy, facts=fields)
+
+
+def name_mismatch(facts: Facts) -> Iterator[Finding]:
+    """Report names in --initial-cluster or the cluster file that differ from those in the member list."""
+    named = [member for member in facts.members if member.name != member.id]  # an unstarted member has only an ID
+    names = {address(url): member.name for member in named for url in member.peer_urls}
+    flags = facts.flags
+    for name, url in _initial_peers(flags):
+        correct = names.get(address(url), name)
+        if name != correct:
+            fields = {"wanted": correct, "place": "--initial-cluster"}
+            yield Finding(id="name-mismatch", about=name, remedy=_initial_cluster(facts), facts=fields)
+    hosts = f"clusters.{facts.title}.hosts"
+    missing = [name for name in names.values() if name not in facts.host_names]
+    for name in facts.host_names:
+        if missing and name not in names.values():
+            fields = {"wanted": " / ".join(missing), "place": f"[{hosts}]"}
+            yield Finding(id="name-mismatch", about=name, remedy=f"[{hosts}.{missing[0]}]", facts=fields)
+
+
+def _initial_peers(flags: Mapping[str, str]) -> list[tuple[str, str]]:
+    """Parse --initial-cluster into pairs of a name and a URL."""
+    peers = []
+    for pair in urls_of(flags, "initial-cluster"):
+        name, equals, url = pair.partition("=")
+        if equals:
+            peers.append((name, url))
+    return peers
+
+
+def _initial_cluster(facts: Facts) -> str:
+    """The flag that matches the current member list."""
+    listed = [f"{member.name}={url}" for member in facts.members for url in member.peer_urls]
+    return "--initial-cluster=" + quote(",".join(listed))

@@ -1,0 +1,63 @@
+"""Single checks that run around a repair. `refuse_*` raises Problem before it begins; `report_*` prints findings."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.doctor.checks import (
+    diagnose,
+)
+from balsad.balsadm.doctor.collection import gather_certificates
+from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.survey.api_facts import initial_facts
+from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.readings.cluster import Facts, members_of
+from balsad.client.client import Client
+
+if TYPE_CHECKING:
+    from balsad.balsadm.cluster.cluster_client import ClusterClient
+
+
+def refuse_expired_certificates(sources: Sources, client: Client, statuses: Sequence[MemberStatus] = ()) -> None:
+    """Raises Problem if a certificate of these members, or else of an endpoint, has expired."""
+    facts = Facts(now=time.time(), endpoints=sources.session.connection.endpoints, members=members_of(statuses))
+    gatherer = Gatherer(facts, client, sources.session.loop)
+    gather_certificates(sources, gatherer)
+    for certificate in gatherer.facts.certificates:
+        if certificate.expires_at <= facts.now:
+            date = datetime.fromtimestamp(certificate.expires_at).date().isoformat()
+            raise Problem("certificate-ended", code=REFUSED, name=certificate.about, date=date)
+
+
+def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
+    """Raises Problem if members of one cluster differ: the one with the longest log may be the corrupt one."""
+    members = cluster.probe_if_up()
+    if not members:
+        return
+    gatherer = Gatherer(Facts(now=time.time(), members=members_of(members)), cluster.client, sources.session.loop)
+    gatherer.hashes()
+    if gatherer.facts.divergent or cluster_health(members).has_alarm("CORRUPT"):
+        raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
+
+
+def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:
+    """Report members that are unreachable from this machine only: replacing their data would not help."""
+    facts = replace(initial_facts(sources), members=members_of(statuses))
+    sources.output.report(*diagnose(facts, ["member-hidden"]))
+
+
+def report_removed_pods(sources: Sources) -> None:
+    """Warn of pods that are no longer members.
+
+    A full database fails the probe of Bitnami's chart. The pod is then stopped, and its hook removes the member.
+    """
+    if sources.session.connection.statefulset is not None:
+        for finding in diagnose(take_survey(sources, Depth.LOCAL).facts, ["pod-not-member"]):
+            sources.output.report(replace(finding, severity="warning"))

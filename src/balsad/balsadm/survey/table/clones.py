@@ -1,0 +1,44 @@
+"""The rule for a member that has run on a copy of another member's data.
+
+Example: n1's data directory was copied to n2's host. The member ID is part of the data, so n2 (the clone) now acts as
+n1 (the original). It publishes its own name and client URL under n1's ID, and only a restart of n1 corrects that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.table.case import Case
+from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
+
+
+def cloned_members(case: Case) -> Iterator[Situation]:
+    """Have the operator stop each clone, and undo what it has done in the name of its original."""
+    by_id = {member.id: member for member in case.facts.members}
+    for clone in case.facts.members:
+        original = by_id.get(clone.host.data_of)
+        if original is None or original is clone or not clone.host.stop_command:
+            continue
+        if commands := _commands_against_clone(clone, original, case.facts.leader):
+            facts = {"original": original.id}
+            yield Situation(SituationId.CLONE, (clone.name,), " && ".join(commands), otherwise=RECOVER, facts=facts)
+
+
+def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: MemberFacts | None) -> list[str]:
+    """List what the operator must run. A member's `start` command restarts it if it runs, and is empty if unknown."""
+    needs_restart = original.start and _is_renamed(original, clone)
+    if not needs_restart:
+        return [clone.host.stop_command] if clone.host.is_running else []
+    if clone.host.is_running or original.host.is_running or leader is None:
+        return [clone.host.stop_command, original.start]
+    # Both are stopped. Until it restarts, the leader remembers the clone's longer log, and the original exits on that.
+    return [leader.start, original.start] if leader.start else [original.start]
+
+
+def _is_renamed(original: MemberFacts, clone: MemberFacts) -> bool:
+    """Whether the member list has the clone's name for its original."""
+    if not original.has_name:  # both have the same name in the list, so the survey uses their IDs
+        return True
+    has_clones_name = original.name == clone.host.installed_name and original.name != original.host.installed_name
+    return has_clones_name and original.host.is_running
