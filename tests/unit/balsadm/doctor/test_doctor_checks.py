@@ -355,6 +355,14 @@ def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> 
     assert {finding.remedy for finding in findings.values()} == {"balsadm recover quorum --gone etcd02"}
 
 
+@pytest.mark.parametrize(("is_fault", "remedy"), [(True, "balsadm backup check"), (False, 'id = "c1"')])
+def test_a_new_id_is_not_recorded_while_the_backups_are_unreadable(is_fault: bool, remedy: str) -> None:
+    unread = Unread(source="backups", about="/backups", reason="-", is_fault=is_fault)
+    (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=None, unread=(unread,)), ["cluster-mismatch"])
+
+    assert finding.remedy == remedy
+
+
 def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
     backups = tuple(replace(backup, revision=500_001) for backup in HEALTHY.backups)
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])

@@ -84,6 +84,9 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = RECOVER, remedy
             fields["variant"] = "behind"
+        elif any(unread.source == "backups" and unread.is_fault for unread in facts.unread):
+            remedy, otherwise = "balsadm backup check", remedy
+            fields["variant"] = "unread"
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
 
 
