@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import (
     diagnose,
 )
@@ -45,6 +46,22 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
     gatherer.hashes()
     if gatherer.facts.divergent or cluster_health(members).has_alarm("CORRUPT"):
         raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
+    refuse_unhashed_member(gatherer.facts)
+    for name, unknown in gatherer.facts.unknown_hashes.items():
+        sources.output.note("rebuild.keys-uncompared", member=name, reason=unknown.reason)
+
+
+def refuse_unhashed_member(facts: Facts) -> None:
+    """Raises Problem if one serving member fails to hash its keys although another can: its store may be damaged.
+
+    If none can, as without a quorum or after a compaction, no member is suspect, and a rebuild must remain possible.
+    """
+    serving = {member.name for member in facts.members if member.health is Health.HEALTHY}
+    if not any(key_hash.member in serving for key_hash in facts.hashes):
+        return
+    for name, unknown in facts.unknown_hashes.items():
+        if name in serving:
+            raise Problem("keys-uncompared", code=REFUSED, member=name, reason=unknown.reason)
 
 
 def report_hidden(sources: Sources, statuses: Sequence[MemberStatus]) -> None:

@@ -83,6 +83,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "unknown-cluster": ("balsadm cluster add {name}",),
     "demo-not-running": ("balsadm demo",),
     "keys-differ": ("balsadm doctor hash-differs",),
+    "keys-uncompared": ("balsadm doctor hash-differs",),
     "unknown-message-near": ("balsadm explain {name}",),
     "k8s-value": ("balsadm get {quoted} --hex",),
     "top-no-history": ("balsadm guard",),

@@ -11,10 +11,13 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.machine import inspect_machine
+from balsad.balsadm.doctor.repair_checks import refuse_unhashed_member
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import (
     BackupFacts,
@@ -361,6 +364,19 @@ def test_a_new_id_is_not_recorded_while_the_backups_are_unreadable(is_fault: boo
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=None, unread=(unread,)), ["cluster-mismatch"])
 
     assert finding.remedy == remedy
+
+
+def test_a_failed_hash_blocks_a_rebuild_only_if_another_serving_member_has_one() -> None:
+    hashes = (KeyHash(member="etcd01", revision=5, hash=1, compacted=0),)
+    facts = replace(HEALTHY, hashes=hashes, unknown_hashes={"etcd02": Unknown("timed out")})
+    without_quorum = tuple(replace(member, health=Health.NO_QUORUM) for member in facts.members)
+
+    refuse_unhashed_member(replace(facts, members=without_quorum))
+    refuse_unhashed_member(replace(facts, hashes=()))
+    with pytest.raises(Problem) as raised:
+        refuse_unhashed_member(facts)
+
+    assert (raised.value.id, raised.value.facts["member"]) == ("keys-uncompared", "etcd02")
 
 
 def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:

@@ -157,6 +157,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.has-quorum": "{name} 有多数派且正在服务，未做任何更改。要替换宕机的成员：`balsadm recover member NAME`。要抢救仍在运行的单个成员，请先停止它。",
     "problem.no-survivor": "没有任何成员的 WAL 可读：{reason}。如果数据在别处，请在集群文件的 [clusters.NAME.hosts] 下设置 data-dir。要比较损坏的文件、旧副本和备份：balsadm recover",
     "problem.keys-differ": "{name} 各成员的键不一致，且无法从日志判断哪个正确。未做任何更改。请运行 `balsadm doctor hash-differs`，然后用 `balsadm recover reset --from NAME` 选择键正确的成员",
+    "problem.keys-uncompared": "无法将 {member} 的键与其他成员比较：{reason}。未做任何更改。请运行 `balsadm doctor hash-differs`，然后用 `balsadm recover reset --from NAME` 选择键正确的成员",
+    "rebuild.keys-uncompared": "无法将 {member} 的键与其他成员比较：{reason}。如果这些键可能有误，请用 `balsadm recover reset --from NAME` 选择其他成员。",
     "problem.source-broken": "{member} 的数据无法恢复：{reason}。没有替换任何数据，所有主机上的 etcd 仍处于停止状态。请运行 `balsadm recover data`，或加上 --from NAME 或 --from latest 运行 `balsadm recover quorum`",
     "problem.host-silent": "无法连接 {member} 的主机 {host}：{reason}。它的 etcd 可能与新集群同时运行，因此未做任何更改。如果该主机已永久丢失，请指定 --gone {member}",
     "problem.gone-answers": "{name} 并未丢失：它在 {endpoint} 有响应，且可能有最新的数据。未做任何更改。如不想让它加入新集群，请用 --only 列出其他成员。如果 ssh 无法连接其主机，请先停止它的 etcd。",
