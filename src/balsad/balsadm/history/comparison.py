@@ -218,7 +218,24 @@ def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
         balance += 1 if revision in agreeing else -1
         if balance > best_balance:
             common, best_balance = revision, balance
-    return common
+    return _last_shared_creation(ours, theirs, undisputed) if common is None else common
+
+
+def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int) -> int | None:
+    """The common revision of two sides without an identical entry, of which one has written its values again.
+
+    Restored members do that if one that was not restored becomes their leader, and sends them its whole log. A single
+    key can agree by chance, such as the first heartbeat after an empty start, so most keys of both sides must.
+    """
+    creations = []
+    for _, entry, other in _differing(ours, theirs):
+        if other is None or entry.create_revision > limit:
+            continue
+        if (entry.create_revision, entry.value_digest) == (other.create_revision, other.value_digest):
+            creations.append(entry.create_revision)
+    if 2 * len(creations) <= max(len(ours.entries), len(theirs.entries)):
+        return None
+    return max(creations)
 
 
 def _unfinished_merges(ours: KeySet, theirs: KeySet) -> Iterator[int]:

@@ -25,6 +25,22 @@ def test_a_reinstallation_has_no_common_history():
     assert compare(History().create("k", 3, b"new").keys(), History().create("k", 9, b"old").keys()).common is None
 
 
+def test_a_side_that_has_applied_its_log_twice_still_has_a_common_history():
+    copy = History().create("k", 9)
+    cluster = copy.fork().create("k", 9).write({b"k0": None, b"new": b"1"})
+
+    result = compare(cluster.keys(), copy.keys())
+
+    assert (result.common, result.theirs.own) == (10, [])
+    assert (result.ours.own, result.ours.deleted) == ([b"new"], [b"k0"])
+
+
+def test_one_key_that_was_created_alike_after_an_empty_start_shows_no_common_history():
+    emptied = History().create("k", 1).create("k", 1)
+
+    assert compare(emptied.keys(), History().create("k", 9).keys()).common is None
+
+
 def test_keys_that_a_member_with_the_same_log_lacks_are_not_taken_for_deletions():
     whole = History().create("k", 3).beat(5).keys()
     damaged = replace(whole, entries={key: entry for key, entry in whole.entries.items() if key != b"k1"})
