@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from enum import StrEnum
-from functools import partial
+from functools import cache, partial
 from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
@@ -41,7 +41,7 @@ from balsad.balsadm.output.progress import stage
 from balsad.client.codec import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
-from balsad.server.offline.db_file import last_revision, open_view
+from balsad.server.offline.db_file import compacted_revision, last_revision, open_view
 from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, open_damaged, readable_rows
 from balsad.server.offline.restore import trial_member
 from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScanDisk
@@ -162,6 +162,7 @@ def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
                     built = _cross_check(built, bases, work)
                     if built.result.base is not BaseKind.DB or built.result.loss.revisions:
                         damage.append(f"{place.db}: a page is outdated")
+                damage += built.result.damage
                 with _reading(built.disk, "progress.write", os.path.getsize(built.disk.path)):
                     built.disk.save(path, moves_source=built.disk.source.startswith(os.path.join(scratch, "")))
                 return replace(built.result, damage=tuple(line.replace(f"{data_dir}/", "") for line in damage))
@@ -203,7 +204,8 @@ def _cross_check(built: _Built, bases: list[_Base], work: _Work) -> _Built:
                     is_same = have_same_content(disk, other.disk)
                 if not is_same and (newest := work.db.newest_view()) is not None:
                     with open_view(other.disk.path, other.disk) as other_view:
-                        _compare_rows(newest, other_view)
+                        corrected = _compare_rows(newest, other_view)
+                    other = _Built(replace(other.result, damage=corrected), other.disk)
             except MEMBER_ERRORS:
                 continue  # This base proves nothing, and the result stays unchecked.
             if is_same and result.loss == other.result.loss:
@@ -277,10 +279,11 @@ def _build(base: _Base, work: _Work) -> _Built:
         shutil.rmtree(member.wal)
         _restore_membership(base_view, disk)
         newest = None if work.db is None else work.db.newest_view()
+        corrected: tuple[str, ...] = ()
         with open_view(member.db, disk) as view:
             revision = max(last_revision(view), 1)
             if base.kind is BaseKind.EMPTY and newest is not None:
-                _compare_rows(newest, view)
+                corrected = _compare_rows(newest, view)
         if is_index_lost and revision == 1:
             raise ValueError("no key can be read")
         loss = _loss(log, end, _read_consistent_index(newest), copied.holes)
@@ -298,7 +301,7 @@ def _build(base: _Base, work: _Work) -> _Built:
         revision=revision,
         uncommitted=max(0, end - log.commit),
         stray_rows=copied.stray_rows,
-        damage=(),
+        damage=corrected,
         loss=loss,
         is_checked=is_checked,
     )
@@ -336,14 +339,48 @@ def _restore_membership(base: View, disk: CopyOnWriteDisk) -> None:
             backend.put(schema.META, schema.CONF_STATE, conf_state)
 
 
-def _compare_rows(damaged: View, rebuilt: View) -> None:
-    """Raises ValueError if the log does not reproduce the db: the db then has data from another source."""
-    last = last_revision(rebuilt)
-    for key, value in readable_rows(damaged, schema.KEY, []):
-        revision = schema.decode_revision(key)[0]
-        rebuilt_value = rebuilt.get(schema.KEY, key)
-        if revision > last or (rebuilt_value is not None and len(rebuilt_value) != len(value)):
-            raise ValueError(f"the log does not reproduce revision {revision} of the db")
+def _compare_rows(damaged: View, rebuilt: View) -> tuple[str, ...]:
+    """Describe the damaged rows of the db that the log corrects. Raises ValueError if they may be another history.
+
+    Rows have no checksum. A write that the log lacks counts as damage only if it has the logged size and the next row
+    is identical again, because histories that have parted stay apart.
+    """
+    last, compacted = last_revision(rebuilt), compacted_revision(rebuilt)
+
+    @cache
+    def logged_writes() -> set[int]:
+        """A member that has skipped entries has the later writes at other revisions."""
+        return {_hash_write(value) for _, value in readable_rows(rebuilt, schema.KEY, [])}
+
+    corrected = []
+    suspect: int | None = None
+    for row, value in readable_rows(damaged, schema.KEY, []):
+        revision, logged = schema.decode_revision(row)[0], rebuilt.get(schema.KEY, row)
+        if revision > last or (logged is not None and len(logged) != len(value)):
+            raise _not_reproduced(revision)
+        if logged is None and revision <= compacted:
+            continue
+        if suspect is not None:
+            if logged != value:
+                raise _not_reproduced(suspect)
+            corrected.append(f"revision {suspect} of the db differs from the log, whose write replaces it")
+            suspect = None
+        elif logged != value and _hash_write(value) not in logged_writes():
+            if logged is None:
+                raise _not_reproduced(revision)
+            suspect = revision
+    if suspect is not None:
+        raise _not_reproduced(suspect)
+    return tuple(corrected)
+
+
+def _hash_write(row_value: bytes) -> int:
+    write = decode(KeyValue, row_value)
+    return hash((write.key, write.value))
+
+
+def _not_reproduced(revision: int) -> ValueError:
+    return ValueError(f"the log does not reproduce revision {revision} of the db")
 
 
 def _loss(log: ScannedLog, end: int, db_index: int, holes: list[Hole]) -> Loss:

@@ -212,3 +212,21 @@ def test_rows_that_a_valid_db_lacks_are_a_loss_without_the_whole_log(restored: P
     write(restored, [b"/last/1", b"/last/2"])
     lose_rows(restored, lost)
     assert salvaged(restored)[0].loss
+
+
+@pytest.mark.parametrize("count", [1, 20])
+def test_a_db_with_other_keys_of_equal_size_is_not_replaced_by_the_log(data: Path, count: int) -> None:
+    own_keys = [key.replace(b"/k/", b"/x/") for key in KEYS[-count:]]
+    content = (data / DB).read_bytes()
+    for logged, own in zip(KEYS[-count:], own_keys, strict=True):
+        content = content.replace(logged, own)
+    (data / DB).write_bytes(content)
+    result, keys = salvaged(data)
+    assert (keys, len(result.loss.unapplied)) == (KEYS[:-count] + own_keys, count)
+
+
+def test_a_damaged_row_comes_from_the_log_and_is_named(data: Path) -> None:
+    (data / DB).write_bytes((data / DB).read_bytes().replace(KEYS[10], b"/k/\xb010"))
+    result, keys = salvaged(data)
+    assert (bool(result.loss), keys) == (False, KEYS)
+    assert "revision 12" in result.damage[-1]
