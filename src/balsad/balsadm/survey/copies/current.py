@@ -23,7 +23,7 @@ from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.history.v2_keys import read_v2_on_host
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
@@ -34,7 +34,7 @@ from balsad.balsadm.survey.member_files.positions import DataPosition, read_posi
 from balsad.balsadm.survey.member_files.sampled_writes import (
     Sample,
     look_up_in_member,
-    look_up_on_host,
+    look_up_or_fail,
     read_surviving_puts,
 )
 from balsad.balsadm.survey.member_files.stored_keys import read_served_keys
@@ -139,20 +139,23 @@ class Current:
         if not sample.writes:
             return Sampled()
         if isinstance(source, ReadCopy):
-            return look_up_on_host(sample, source.host, source.db_path)
+            return look_up_or_fail(sample, source.host, source.db_path)
         try:
             return self._cluster.at(source.endpoint, lambda client: look_up_in_member(sample, client, timeout_s))
         except (PermissionDeniedError, UserEmptyError):
             if source.name not in self.search.hosts:
                 raise
-            return look_up_on_host(sample, self.search.hosts[source.name])
+            return look_up_or_fail(sample, self.search.hosts[source.name])
 
     def surviving_puts(self, revision: int) -> Sample:
         """Sample the puts that a copy at this revision must have. Empty without access to the files. Raises Problem."""
         if isinstance(self.source, ReadCopy):
             return read_surviving_puts(revision, self.source.host, self.source.db_path)
         host = self.search.hosts.get(self.source.name)
-        return Sample() if host is None else read_surviving_puts(revision, host)
+        try:
+            return Sample() if host is None else read_surviving_puts(revision, host)
+        except FilesInUse:  # the normal state of a running pod
+            return Sample()
 
     @cached_property
     def log(self) -> DataPosition | None:

@@ -34,7 +34,7 @@ from balsad.server.offline.db_file import compacted_revision, last_revision, ope
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import StorageError, schema
+from balsad.server.storage import DataDir, StorageError, schema
 from balsad.server.storage.bolt import View
 
 T = TypeVar("T")
@@ -75,6 +75,14 @@ def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "
         return None
 
 
+def _read_existing(host: MemberHost, read: Callable[[View], T], path: str) -> T:
+    """Like `read_db`, but also raise Problem for a file that is missing or empty."""
+    results = read_db(host, lambda view: [read(view)], path)  # `read` itself may return None
+    if results is None:
+        raise Problem("system", path=path or DataDir(host.data_dir).db, reason="the file is missing or empty")
+    return results[0]
+
+
 def sample_of(view: View) -> Sample:
     """Sample an open db file. Raises ValueError, StorageError."""
     last, revision = last_revision(view), store_revision(view)
@@ -104,7 +112,7 @@ def _last_row_until(view: View, revision: int) -> int | None:
 
 
 def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Sample:
-    """Sample the last puts up to `revision` that have survived a later compaction. Otherwise like `read_sample`.
+    """Sample the last puts up to `revision` that have survived a later compaction. Raises Problem.
 
     They were current at that revision, so each copy of this history at that revision has them.
     """
@@ -118,12 +126,12 @@ def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Samp
         puts = {row: write for row, write in _read_writes(view, last).items() if not _is_deletion(write)}
         return Sample(puts).until(revision)
 
-    return _read_if_readable(host, read, path) or Sample()
+    return _read_existing(host, read, path) or Sample()
 
 
 def is_seen_to_lack(sample: Sample, host: MemberHost, path: str) -> bool:
-    """Whether a db file is readable, and lacks a sampled write. Raises Problem for an unreachable host."""
-    return bool(sample.writes and _read_if_readable(host, lambda view: _lacks_a_write(view, sample), path))
+    """Whether a db file lacks a sampled write. Raises Problem if it cannot be read."""
+    return bool(sample.writes and _read_existing(host, lambda view: _lacks_a_write(view, sample), path))
 
 
 def read_tail(shared: Sample, host: MemberHost, path: str) -> Sample | None:
@@ -178,6 +186,11 @@ def _summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
     last = [match for row, match in matches.items() if sample.writes[row].mod_revision == sample.revision]
     match = combine(matches.values())
     return Sampled(match, has_last_write=match is Match.SAME and Match.SAME in last)
+
+
+def look_up_or_fail(sample: Sample, host: MemberHost, path: str = "") -> Sampled:
+    """Like `look_up_on_host`, but raise Problem instead of returning UNKNOWN for a file that cannot be read."""
+    return _read_existing(host, lambda view: look_up_in_db(sample, view), path)
 
 
 def look_up_on_host(sample: Sample, host: MemberHost, path: str = "") -> Sampled:
