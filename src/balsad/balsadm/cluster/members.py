@@ -94,6 +94,11 @@ def foreign_member_error(member: MemberStatus) -> Problem:
     return Problem("member-of-another", code=REFUSED, name=member.name, **facts)
 
 
+def free_db_bytes(status: StatusResponse) -> int | None:
+    """Return the size of the free pages; None if the used size is not reported, as by etcd before 3.4."""
+    return status.dbSize - status.dbSizeInUse if status.dbSizeInUse else None
+
+
 def cluster_health(members: Sequence[MemberStatus]) -> ClusterHealth:
     """The verdict on the cluster that these members form."""
     return classify([_probe_or_failure(member) for member in members])

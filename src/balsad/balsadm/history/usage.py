@@ -85,7 +85,9 @@ class Usage:
         current = sum(part.size + part.keys * _KEY_OVERHEAD_BYTES for part in self.prefixes.values())
         if self.file.history is not None:
             return self.file.history > max(current, _HISTORY_BYTES_MIN)
-        return self.file.size - (self.file.free or 0) > 3 * current + _HISTORY_BYTES_MIN
+        if self.file.free is None:
+            return False
+        return self.file.size - self.file.free > 3 * current + _HISTORY_BYTES_MIN
 
     def largest(self, count: int | None = None) -> list[PrefixUsage]:
         return sorted(self.prefixes.values(), key=lambda usage: (-usage.size, -usage.written, usage.prefix))[:count]

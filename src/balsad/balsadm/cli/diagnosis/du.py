@@ -7,7 +7,7 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
-from balsad.balsadm.cluster.members import MemberStatus, probe_cluster
+from balsad.balsadm.cluster.members import MemberStatus, free_db_bytes, probe_cluster
 from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.history.usage import (
     FileUsage,
@@ -76,7 +76,7 @@ def _add_largest_file(context: Context, usage: Usage) -> list[MemberStatus]:
     alive = [member for member in members if member.is_alive]
     statuses = [member.status for member in alive if member.status is not None]
     if largest := max(statuses, key=lambda status: status.dbSize, default=None):
-        usage.file = FileUsage(largest.dbSize, free=largest.dbSize - largest.dbSizeInUse)
+        usage.file = FileUsage(largest.dbSize, free=free_db_bytes(largest))
     for member in members:
         if not member.is_alive:
             context.output.note("du.no-file-size", reason=f"{member.name}: {member.error or member.role}")
@@ -89,9 +89,12 @@ def _report_file(context: Context, file: FileUsage, current: int | None) -> None
     known = {name: size for name, size in parts.items() if size is not None}
     known["other"] = max(0, file.size - sum(known.values()))
     context.output.result["file"] = {"size": file.size, **known}
-    other = "du.part.other-keys" if current is None else "du.part.other-live" if file.history is None else ""
+    if current is None or (file.history is None and file.free is None):
+        other = "du.part.other-keys"
+    else:
+        other = "du.part.other-live" if file.history is None else "du.part.other"
     rows = [
-        (context.text(other if name == "other" and other else f"du.part.{name}"), humanize_bytes(size))
+        (context.text(other if name == "other" else f"du.part.{name}"), humanize_bytes(size))
         for name, size in known.items()
     ]
     context.output.say("du.file", size=humanize_bytes(file.size))

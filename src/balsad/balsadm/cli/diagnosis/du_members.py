@@ -42,7 +42,10 @@ def report_sizes(context: Context, members: Sequence[MemberStatus]) -> None:
     largest = max(statuses, key=lambda name: statuses[name].dbSize)
     if any(status.dbSize < (1 - _DIFFERENT_SHARE) * statuses[largest].dbSize for status in statuses.values()):
         context.output.say("du.members", name=largest)
-        rows = [(name, *map(humanize_bytes, (status.dbSize, status.dbSizeInUse))) for name, status in statuses.items()]
+        rows = [
+            (name, humanize_bytes(status.dbSize), humanize_bytes(status.dbSizeInUse) if status.dbSizeInUse else "-")
+            for name, status in statuses.items()
+        ]
         context.output.table(("member", "size", "du-in-use"), rows, header=True)
 
 

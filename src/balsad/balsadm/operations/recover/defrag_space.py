@@ -92,7 +92,7 @@ def _needed_bytes(voter: MemberStatus, copy_bytes: int) -> int:
     """Return the smaller of the estimates that are available, with a margin."""
     estimates = []
     if voter.status is not None:  # too high: it includes the history, and the pages that the last commit has freed
-        estimates.append(voter.status.dbSizeInUse)
+        estimates.append(voter.status.dbSizeInUse or voter.status.dbSize)  # 0 if it is not reported
     if copy_bytes != NOT_COMPACTED:
         estimates.append(copy_bytes)
     return min(estimates, default=0) + _MARGIN_BYTES

@@ -22,7 +22,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
-from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error, free_db_bytes
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -135,7 +135,11 @@ def _require_defragmented(survey: FinalState, member: MemberStatus) -> None:
     size, size_before = member.status.dbSize, survey.baseline.db_bytes.get(member.name)
     if size_before is not None and size < size_before:
         return
-    free = size - member.status.dbSizeInUse
+    free = free_db_bytes(member.status)
+    if free is None:
+        if not survey.cluster.metrics(member).value(_DEFRAGMENTATIONS):
+            raise Problem("defragmentation-unobserved", member=member.name)
+        return
     is_mostly_free = free > max(size // 2, _UNEVEN_BYTES)
     # Pages that a compaction has freed count as used until a later commit, so the member's own count is asked too.
     if is_mostly_free or survey.cluster.metrics(member).value(_DEFRAGMENTATIONS) == 0:

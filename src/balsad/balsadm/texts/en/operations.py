@@ -133,6 +133,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.goal-other-data": "{member} does not serve the keys of the source. See balsadm doctor",
     "problem.goal-file-missing": "{path} should have been written, but does not exist.",
     "problem.goal-still-leader": "{member} is still the leader.",
+    "problem.defragmentation-unobserved": "The database file of {member} has not shrunk, and the member reports neither a defragmentation nor its used size.",
     "problem.goal-not-defragmented": "The database file of {member} has not shrunk, so its defragmentation was not observed. It reports {size} as unused.",
     "problem.goal-not-recorded": "The cluster serves, but the cluster file does not have {name} with the ID {cluster_id}. Add it there.",
     "problem.goal-certs-unknown": "The certificates of {member} could not be read, so they may still be the old ones: {reason}",

@@ -133,6 +133,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.goal-other-data": "{member} 提供的键与数据源不同。请运行 balsadm doctor",
     "problem.goal-file-missing": "{path} 应已写入，但并不存在。",
     "problem.goal-still-leader": "{member} 仍是 leader。",
+    "problem.defragmentation-unobserved": "{member} 的数据库文件没有缩小，且该成员既未报告碎片整理，也未报告已用大小。",
     "problem.goal-not-defragmented": "{member} 的数据库文件没有缩小，因此未观察到碎片整理的效果。该成员报告有 {size} 未使用。",
     "problem.goal-not-recorded": "集群已在提供服务，但集群文件中没有 ID 为 {cluster_id} 的 {name}。请将其加入集群文件。",
     "problem.goal-certs-unknown": "无法读取 {member} 的证书，它们可能仍是旧证书：{reason}",
