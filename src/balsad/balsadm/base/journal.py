@@ -15,7 +15,7 @@ import json
 import os
 import re
 import secrets
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, Self
@@ -28,6 +28,8 @@ CHANGED_MEMBERS: Final = "changed_members"
 """The fact with the names of the members whose hosts the operation changes. It is null or absent for all."""
 WITHIN: Final = "within"
 """The fact with the ID of an interrupted operation, under whose locks this one runs."""
+BASELINE: Final = "baseline"
+"""The fact with the members and their hosts when the operation began."""
 PLAN: Final = "plan"
 END: Final = "end"
 STAMP: Final = r"\d{8}-\d{6}(?:_[0-9a-f]{8})?"
@@ -92,6 +94,19 @@ class Journal:
         """See WITHIN."""
         name = self.facts.get(WITHIN)
         return Journal(os.path.join(os.path.dirname(self.directory), name)) if name else None
+
+    def belongs_to(self, cluster: str, local_peer_urls: Sequence[str] = ()) -> bool:
+        """Whether it is stored under this title, or under an endpoint of the cluster of a member on this machine.
+
+        A peer URL alone would not identify that member: clusters on other hosts may use the same loopback address.
+        """
+        if self.cluster == cluster:
+            return True
+        if ":" not in self.cluster:  # a name, whose operations need the cluster file
+            return False
+        hosts = self.facts.get(BASELINE, {}).get("hosts", ())
+        local_hosts = [host for host in hosts if not host.get("ssh")]
+        return any(url in local_peer_urls for host in local_hosts for url in host.get("peer_urls", ()))
 
     def path(self, name: str) -> str:
         """A file beside the journal."""

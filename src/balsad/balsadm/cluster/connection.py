@@ -97,6 +97,11 @@ class Connection:
         return self.name or (LOCAL if self.detected else self.endpoints[0])
 
     @property
+    def local_peer_urls(self) -> tuple[str, ...]:
+        """The peer URLs of the member on this machine, if the cluster was found through it."""
+        return self.detected.peer_urls if self.detected else ()
+
+    @property
     def label(self) -> str:
         """The name of the cluster in reports and prompts."""
         if self.statefulset is not None:

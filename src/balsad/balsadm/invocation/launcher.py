@@ -80,8 +80,8 @@ class Launcher:
                 journal, timeout_s=parse_duration(context.flag("timeout")) if context.given("timeout") else None
             )
             raise Done
-        if not supersedes:
-            refuse_second(state_dir(os.environ, "repairs"), context.session.connection.title)
+        if journal is not None and not supersedes:
+            refuse_second(state_dir(os.environ, "repairs"), journal.cluster)
         return runner
 
 

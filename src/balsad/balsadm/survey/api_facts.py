@@ -33,7 +33,7 @@ def initial_facts(sources: Sources) -> Facts:
     """Collect the facts that are known before any member is contacted."""
     connection, cluster = sources.session.connection, sources.session.connection.cluster
     obstacle = connection.detected.obstacle if connection.detected else None
-    repair, unread = find_open_repair(connection.title)
+    repair, unread = find_open_repair(connection.title, connection.local_peer_urls)
     return Facts(
         local_obstacle=sources.output.text(f"problem.{obstacle.id}", **obstacle.facts) if obstacle else "",
         now=time.time(),
@@ -47,7 +47,7 @@ def initial_facts(sources: Sources) -> Facts:
     )
 
 
-def find_open_repair(cluster: str) -> tuple[OpenRepair | None, list[Unread]]:
+def find_open_repair(cluster: str, local_peer_urls: Sequence[str] = ()) -> tuple[OpenRepair | None, list[Unread]]:
     """Find the cluster's unfinished operation in this machine's journals. Also returns those that are unreadable."""
     directory = os.path.join(state_root(os.environ), "repairs")
     unread: list[Unread] = []
@@ -56,12 +56,13 @@ def find_open_repair(cluster: str) -> tuple[OpenRepair | None, list[Unread]]:
         unread.append(Unread(source="journals", about=str(error.filename or directory), reason=reason(error)))
 
     try:
-        journals = unfinished(directory, cluster, on_error=record)
+        journals = unfinished(directory, on_error=record)
     except (FileNotFoundError, NotADirectoryError):  # no operation has run on this machine
         return None, []
     except OSError as error:
         record(error)
         return None, unread
+    journals = [journal for journal in journals if journal.belongs_to(cluster, local_peer_urls)]
     return (_describe_repair(journals[-1]) if journals else None), unread
 
 

@@ -96,3 +96,23 @@ def test_an_unreadable_journal_is_named_and_hides_no_other(tmp_path, monkeypatch
     repair, (unread,) = find_open_repair("prod")
 
     assert (repair.id, unread.about) == (journal.id, str(broken))
+
+
+@pytest.mark.parametrize(
+    ("title", "ssh", "peer_url", "is_found"),
+    [
+        ("http://127.0.0.1:2379", "", "http://127.0.0.1:2380", True),
+        ("http://127.0.0.1:2379", "other-host", "http://127.0.0.1:2380", False),
+        ("http://127.0.0.1:2379", "", "http://127.0.0.1:12380", False),
+        ("prod", "", "http://127.0.0.1:2380", False),
+    ],
+)
+def test_a_journal_of_an_endpoint_is_found_by_the_local_member(title, ssh, peer_url, is_found, tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path))
+    journal = Journal.prepare(os.environ, title)
+    journal.begin(cluster=title, baseline={"hosts": [{"name": "m1", "ssh": ssh, "peer_urls": [peer_url]}]})
+    journal.close()
+
+    repair, _ = find_open_repair("local", ["http://127.0.0.1:2380"])
+
+    assert (repair is not None) is is_found

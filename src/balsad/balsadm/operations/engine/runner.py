@@ -24,6 +24,7 @@ from pkgutil import resolve_name
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.journal import (
+    BASELINE,
     CHANGED_MEMBERS,
     END,
     PLAN,
@@ -78,7 +79,6 @@ from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 
 P = TypeVar("P")
-_BASELINE: Final = "baseline"
 _OBSERVE_S: Final = "observe_s"
 _SLOW_PLAN_S: Final = 10.0
 """The second plan prints nothing, so it is announced if the first has taken this long."""
@@ -115,8 +115,8 @@ class Runner:
         `within`: the ID of an interrupted operation that is no obstacle either, and can be resumed afterwards.
         """
         earlier = self.interrupted
-        if not supersedes or (earlier is not None and earlier.is_held):
-            refuse_second(state_dir(os.environ, "repairs"), self.session.connection.title, within=within)
+        if earlier is not None and (not supersedes or earlier.is_held):
+            refuse_second(state_dir(os.environ, "repairs"), earlier.cluster, within=within)
         journal = Journal.prepare(os.environ, self.session.connection.title)
         journal.supersedes = earlier if supersedes else None
         journal.facts = {WITHIN: within} if within else {}
@@ -216,8 +216,8 @@ class Runner:
             if needs_confirmation or is_dry_run:
                 self._confirm_remaining(operation)
             with _releasing(cluster_lock, journal), self._reporting_interruption(operation):
-                if _BASELINE in journal.facts:
-                    baseline = of_plain(Baseline, journal.facts[_BASELINE])
+                if BASELINE in journal.facts:
+                    baseline = of_plain(Baseline, journal.facts[BASELINE])
                 else:
                     baseline = take_baseline(operation.cluster, self.session.connection, self.output, intent)
                     baseline = replace(baseline, processes=None)  # finished steps have already restarted members
@@ -288,7 +288,7 @@ class Runner:
         recorded = {
             "command": list(self.command),
             COMMAND_LINE: self.output.retry_command,
-            _BASELINE: to_plain(baseline),
+            BASELINE: to_plain(baseline),
             _OBSERVE_S: self.observation_s(journal),
             CHANGED_MEMBERS: None if intent.is_new_cluster else [host.name for host in intent.hosts],
             LOCKED: [to_plain(host) for host in cluster_lock.hosts],
@@ -411,7 +411,10 @@ class Runner:
 
 
 def interrupted_operation(session: ClusterSession) -> Journal | None:
-    return next(reversed(unfinished(state_dir(os.environ, "repairs"), session.connection.title)), None)
+    for journal in reversed(unfinished(state_dir(os.environ, "repairs"))):
+        if journal.belongs_to(session.connection.title, session.connection.local_peer_urls):
+            return journal
+    return None
 
 
 def run_action(session: ClusterSession, action: Action, interrupted: Journal | None = None) -> None:
@@ -510,7 +513,7 @@ def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline)
 def _require_same_cluster(operation: Operation[Any]) -> None:
     """Raises OutdatedError if the cluster was reinstalled or restored during the interruption."""
     cluster = operation.cluster
-    if expected := operation.journal.facts.get(_BASELINE, {}).get("cluster_id"):
+    if expected := operation.journal.facts.get(BASELINE, {}).get("cluster_id"):
         found = [response.cluster_id for response in cluster.memberships(cluster.client.endpoints)]
         if expected not in found and 2 * len(found) > len(cluster.client.endpoints):
             raise OutdatedError("cluster-replaced", found=found[0], expected=expected)
