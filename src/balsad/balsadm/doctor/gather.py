@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -22,7 +22,7 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.base.load import PROBE_KEY
-from balsad.errors import PermissionDeniedError, RequestError, UserEmptyError
+from balsad.errors import CompactedError, PermissionDeniedError, RequestError, UserEmptyError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -36,6 +36,7 @@ REQUEST_S: Final = 3.0
 HASH_S: Final = 20.0
 HASHED_BYTES_MAX: Final = 256 << 20
 """A hash reads the whole store, so a large store is hashed only if the check is requested by name."""
+_HASH_RETRIES: Final = 2
 BACKUPS_READ: Final = 48
 _CLIENT_PORT: Final = ":2379"
 _PEER_PORT: Final = ":2380"
@@ -58,6 +59,12 @@ def _certificate_places(facts: Facts) -> tuple[list[tuple[str, str]], list[tuple
             if url.endswith(_CLIENT_PORT):
                 peers.append((about, url.removesuffix(_CLIENT_PORT) + _PEER_PORT))
     return clients, peers
+
+
+def _has_met_compaction(hashes: Sequence[KeyHash], errors: Mapping[str, RequestError]) -> bool:
+    """Whether a compaction has removed the revision, or has reached only some members, so that hashes are useless."""
+    is_removed = any(isinstance(error, CompactedError) for error in errors.values())
+    return is_removed or len({key_hash.compacted for key_hash in hashes}) > 1
 
 
 @dataclass(slots=True)
@@ -99,8 +106,23 @@ class Gatherer:
             self.unread("hashes", self.facts.title, if_large, is_fault=False)
             self.facts = replace(self.facts, unknown_hashes={member.name: Unknown(if_large) for member in voters})
             return
-        revision = min(member.revision for member in voters)
-        unknown: dict[str, Unknown] = {}
+        hashes, errors = self._hashes_at(voters, min(member.revision for member in voters))
+        for _ in range(_HASH_RETRIES):
+            if not _has_met_compaction(hashes, errors):
+                break
+            hashes, errors = self._hashes_at(voters, self._common_revision(voters))
+
+        unknown = {}
+        for name, error in sorted(errors.items()):
+            needs_login = isinstance(error, PermissionDeniedError | UserEmptyError)
+            unknown[name] = Unknown(why_unreachable(error.__cause__ or error), needs_login)
+        self.facts = replace(self.facts, hashes=tuple(hashes), unknown_hashes=unknown)
+        for name, failure in self.facts.unknown_hashes.items():
+            self.unread("hashes", name, failure.reason)
+
+    def _hashes_at(self, voters: Sequence[MemberFacts], revision: int) -> tuple[list[KeyHash], dict[str, RequestError]]:
+        """Return the hashes that could be read, and the error of each other member by its name."""
+        errors: dict[str, RequestError] = {}
 
         async def ask(member: MemberFacts) -> KeyHash | None:
             try:
@@ -108,19 +130,28 @@ class Gatherer:
                     self.client, member.endpoint, lambda single: single.maintenance.hash_kv(revision, timeout=HASH_S)
                 )
             except RequestError as error:
-                needs_login = isinstance(error, PermissionDeniedError | UserEmptyError)
-                unknown[member.name] = Unknown(why_unreachable(error.__cause__ or error), needs_login)
+                errors[member.name] = error
                 return None
             return KeyHash(
                 member=member.name, revision=revision, hash=response.hash, compacted=response.compact_revision
             )
 
         hashes = self.loop.run(run_concurrently(self.client, map(ask, voters)))
-        self.facts = replace(
-            self.facts, hashes=tuple(filter(None, hashes)), unknown_hashes=dict(sorted(unknown.items()))
-        )
-        for name, failure in self.facts.unknown_hashes.items():
-            self.unread("hashes", name, failure.reason)
+        return list(filter(None, hashes)), errors
+
+    def _common_revision(self, voters: Sequence[MemberFacts]) -> int:
+        """Ask for the newest revision that all these members are known to have reached."""
+
+        async def ask(member: MemberFacts) -> int:
+            try:
+                status = await call_endpoint(
+                    self.client, member.endpoint, lambda single: single.maintenance.status(timeout=REQUEST_S)
+                )
+            except RequestError:
+                return member.revision  # the request for its hash reports the failure
+            return status.header.revision
+
+        return min(self.loop.run(run_concurrently(self.client, map(ask, voters))))
 
     # ---- metrics, certificates, backups
 
