@@ -5,12 +5,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.identity import ServerId
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.server_reports import ServerReport, likely_client_urls
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, classify
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
+from balsad.balsadm.survey.host_visits.examiner import possible_new_hosts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_search.revision_gaps import judge_gap
@@ -21,7 +23,7 @@ from balsad.balsadm.survey.table.actions import RecoverMember, Reset
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.texts import Texts
 from balsad.client.messages import Member
-from tests.kit.balsadm.surveys import AHEAD, RUNS, THREE, survey, with_last
+from tests.kit.balsadm.surveys import AHEAD, RUNS, STATES, THREE, survey, with_last
 
 DEFAULT_URL, FIRST_URL, THIRD_URL = "http://localhost:2380", "https://10.0.0.1:2380", "https://10.0.0.3:2380"
 ENDPOINT = "https://10.0.0.3:2379"
@@ -112,3 +114,26 @@ def test_a_member_on_which_the_quorum_depends_is_not_replaced_alone():
     facts = survey("up", "up", "empty", rivals=AHEAD[:1])
 
     assert situations(facts, Answers(source="m2"))[0].action == Reset("m2")
+
+
+@pytest.mark.parametrize(("cluster_id", "expected"), [(0xC1, "two-histories"), (0xC2, "healthy")])
+def test_a_removed_member_that_serves_alone_is_recognized_by_its_cluster_id(cluster_id, expected):
+    entry = Member(ID=3, name="n3", peerURLs=[THIRD_URL], clientURLs=[ENDPOINT])
+    report = ServerReport(endpoint=ENDPOINT, id=ServerId(cluster_id, 3), leader_id=3, revision=50, members=[entry])
+
+    facts = with_reports(with_last(survey("up", "up"), leader_id=1), [report])
+
+    assert situations(facts)[0].id == expected
+
+
+def test_a_nameless_member_behind_a_closed_ssh_port_is_examined_before_its_removal():
+    first = situations(with_last(survey("up", "up", "unstarted"), host=STATES["denied"][1]))[0]
+
+    assert (first.id, first.command) == ("no-access", "ssh host true")
+
+
+def test_a_member_whose_address_another_has_taken_is_looked_for_at_the_silent_addresses():
+    facts = survey("up", "stopped", "stopped")
+
+    assert possible_new_hosts(facts.members[1], Problem("data-of-others"), facts) == ["127.0.0.1", "10.0.0.3"]
+    assert possible_new_hosts(facts.members[1], Problem("two-etcds"), facts) == []

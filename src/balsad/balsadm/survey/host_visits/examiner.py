@@ -27,6 +27,7 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
 from balsad.balsadm.survey.host_visits import listeners, obstacles
@@ -53,6 +54,8 @@ from balsad.balsadm.survey.readings.host import (
     Obstacle,
 )
 from balsad.balsadm.texts import Texts
+
+_THIS_MACHINE: Final = "127.0.0.1"
 
 # The IDs of the problems from `hosts/` that a visit turns into evidence.
 _ONLY_OTHER_MEMBERS: Final = "data-of-others"
@@ -88,7 +91,7 @@ class HostExaminer:
 
     def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> Visit:
         """Examine the member's host. What could not be examined is part of the evidence."""
-        installation = _find_installation(member, settings, has_new_address=has_new_address)
+        installation = _find_installation(member, settings, self.facts, has_new_address=has_new_address)
         try:
             return self._examine(member, installation)
         except Problem as problem:
@@ -211,21 +214,35 @@ def _wait_for_starting_container(host: MemberHost) -> None:
 # ---- the installation
 
 
-def _find_installation(member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool) -> Installation:
-    """Look for the member on its host, and try once more if that host's address may have changed."""
+def _find_installation(
+    member: MemberFacts, settings: Mapping[str, str], facts: Facts, *, has_new_address: bool
+) -> Installation:
+    """Look for the member on its host, and elsewhere if that host's address may have changed."""
     known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
     installation = inspect_installation(known, settings)
     if has_new_address and installation.problem is not None and installation.server is None:
         # The operator may have put the new address into its settings already.
         return inspect_installation(known, settings, has_new_address=True)
 
-    is_host_silent = isinstance(installation.problem, HostUnreachable) and not installation.host.pod
-    if is_host_silent and "ssh" not in settings and not member.health.is_running:
-        # This machine may be its host, and have lost the address.
-        here = inspect_installation(known, {**settings, "ssh": ""})
-        if here.problem is None and listeners.addresses_if_moved(here):
-            return here
+    if installation.problem is None or installation.host.pod or "ssh" in settings or member.health.is_running:
+        return installation
+    for address in possible_new_hosts(member, installation.problem, facts):
+        moved = inspect_installation(known, {**settings, "ssh": ssh_to(address)})
+        if moved.problem is None and listeners.addresses_if_moved(moved):
+            return moved
     return installation
+
+
+def possible_new_hosts(member: MemberFacts, problem: Problem, facts: Facts) -> list[str]:
+    """List the addresses at which to look for a member that was not found at its own."""
+    if isinstance(problem, HostUnreachable):
+        return [_THIS_MACHINE]
+    if problem.id != _ONLY_OTHER_MEMBERS:
+        return []
+    # Another member's host has its address, so the hosts may have exchanged addresses.
+    silent = [other for other in facts.members if not other.responds and other.peer_urls]
+    addresses = {hostname_of(other.peer_urls[0]) for other in silent} - set(map(hostname_of, member.peer_urls))
+    return [_THIS_MACHINE, *sorted(addresses)]
 
 
 def _with_embedded_server(installation: Installation) -> Installation:

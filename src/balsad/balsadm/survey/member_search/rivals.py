@@ -2,7 +2,7 @@
 
 A server is a rival if all three hold:
 
-    it belongs here     it has a member's address, lists one of the members, or is set up for this cluster
+    it belongs here     it has a member's address, lists a member, is set up for this cluster, or has split off from it
     it is separate      it has another cluster ID, or the same ID with a leader and a member list of its own
     it matters          it has writes, or it accepts them and no other rule would notice it
 
@@ -135,13 +135,15 @@ def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Riv
     our_peer_urls = [url for member in facts.members for url in member.peer_urls]
     shares_address = named is not None or report.member_at(our_peer_urls) is not None
     is_set_up_here = report.endpoint in related
+    is_other_cluster = _is_other_cluster(report, facts)
+    is_fork = not is_other_cluster and _has_split_off(report, facts)
     # It belongs here.
-    if not shares_address and not is_set_up_here:
+    if not (shares_address or is_set_up_here or is_fork):
         return None
 
     # It is separate.
     is_twin = _is_twin(report, facts)
-    if not (_is_other_cluster(report, facts) or is_twin or _has_split_off(report, facts)):
+    if not (is_other_cluster or is_twin or is_fork):
         return None
 
     # It matters. An empty server does only if it has a leader, and clients may take it for this cluster.

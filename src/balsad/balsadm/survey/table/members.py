@@ -113,7 +113,7 @@ def _nameless_member(member: MemberFacts) -> Situation:
     has_unread_data = host.data is DataState.PRESENT and host.revision is None
     if host.access is HostAccess.NOT_VISITED or has_unread_data:
         return Situation(SituationId.UNVISITED, names, RECOVER)
-    if host.is_refused:
+    if host.access in (HostAccess.DENIED, HostAccess.CHANGED_KEY):
         return ask_for_access_first(member, removal)
 
     name = host.installed_name
