@@ -137,3 +137,10 @@ def test_a_member_whose_address_another_has_taken_is_looked_for_at_the_silent_ad
 
     assert possible_new_hosts(facts.members[1], Problem("data-of-others"), facts) == ["127.0.0.1", "10.0.0.3"]
     assert possible_new_hosts(facts.members[1], Problem("two-etcds"), facts) == []
+
+
+@pytest.mark.parametrize(("installed", "expected"), [((), "no-access"), ((THIRD,), "two-histories")])
+def test_no_rebuild_leaves_out_the_rival_that_it_should_end(installed, expected):
+    facts = with_reports(survey("up", "up", installed=installed), [single(0xC2, THIRD_URL, 50)], related=[ENDPOINT])
+
+    assert situations(facts, Answers(source="m1"))[0].id == expected

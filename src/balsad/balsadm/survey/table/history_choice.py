@@ -21,6 +21,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table import blockers, members
@@ -162,3 +164,13 @@ def _prerequisites(case: Case, action: RecoveryAction) -> Iterator[Situation]:
     yield from blockers.blocked(case, only="ownership")  # new data gets the owner of the old
     if not isinstance(action, Rebuild):  # a rebuild removes that setting itself
         yield from members.forced(case)
+    elif action.members:
+        yield from _unexamined_rivals(case, action)
+
+
+def _unexamined_rivals(case: Case, rebuild: Rebuild) -> Iterator[Situation]:
+    """Ask for access to a rival whose settings were not read. The rebuild would leave it serving."""
+    included = {entry.partition("=")[0] for entry in rebuild.members}
+    for rival in case.facts.rivals:
+        if rival.is_apart and not rival.is_twin and rival.name not in included | case.answers.gone:
+            yield Situation(SituationId.NO_ACCESS, (rival.name,), ssh_command(hostname_of(rival.endpoint), "true"))
