@@ -5,7 +5,7 @@ Replacing one member
     member_plan, replace_member        the plan and the goal; the steps
 
 Creating a new cluster
-    rebuild                            the planner
+    rebuild, rebuild_layout            the planner: its source; its members and hosts
     rebuild_request, rebuild_hosts     what the operator has asked for; the servers that must stop
     outage_gate, partitions, search,   refusals: a quorum, a firewall, newer data at a former address,
     distribution_procedure             or a product with a procedure of its own
@@ -21,5 +21,6 @@ Creating a new cluster
 
 Other repairs
     free_space, defrag_space           compact and defragment a full database; the disk space for that
+    space_plan, space_goal             its plan; the check of its result
     start_members, move_leader, compaction, clean, snapshot_export
 """

@@ -1,7 +1,7 @@
 """Plans a new cluster for `recover quorum`, `recover reset`, `recover data` and `restore`. Changes nothing.
 
     members   --members, or the *roster*: the list that the running members, their files and balsadm's records yield
-    hosts     all of them are stopped, except those of --gone
+    hosts     all of them are stopped, except those of --gone; see `rebuild_layout`
     source    `from_survivor`, `from_damaged_data` or `from_snapshot`
 
 The caller passes one of these three methods to `plans`. The runner takes one plan before its prompt, and a second under
@@ -13,47 +13,36 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import reinspect
-from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.hosts.mounts import require_mounted
 from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
-from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.file_access import FileAccess
-from balsad.balsadm.operations.engine.verification import require_silent
-from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
-from balsad.balsadm.operations.recover.db_metadata import known_series
 from balsad.balsadm.operations.recover.outage_gate import (
-    find_emptied_members,
-    quorum_refusal,
     refuse_serving,
     unasked_urls,
 )
-from balsad.balsadm.operations.recover.partitions import refuse_partitioned
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
-from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
+from balsad.balsadm.operations.recover.rebuild_layout import LayoutPlanner
+from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.source_choice import SourceVerifier, VerifiedSource
 from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.source_report import SourceReport
-from balsad.balsadm.operations.recover.succession import reached_revision, revisions_on_hosts
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, NoSurvivor, choose
+from balsad.balsadm.operations.recover.succession import revisions_on_hosts
+from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.balsadm.survey.member_search.member_hosts import has_data, report_data_dir
+from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.client.messages import Member
 
 
@@ -75,8 +64,8 @@ class RebuildPlanner:
     """Surveys the cluster, and returns whether starting its stopped members would restore the quorum."""
 
     def __post_init__(self) -> None:
-        self._action = self.request.action
         self._finder = HostFinder(session=self.session, output=self.output, cluster=self.cluster, request=self.request)
+        self._layout = LayoutPlanner(self.session, self.output, self.cluster, self.journal, self.request, self._finder)
         self._found: FoundMembers | None = None
 
     def find_members(self, fallback: Membership | None = None) -> FoundMembers:
@@ -87,50 +76,11 @@ class RebuildPlanner:
 
     def plans(self, choose_source: Callable[[], ClusterPlan]) -> Iterator[ClusterPlan]:
         """Yield a plan each time the runner asks. Only the first prepares the source, because that can take long."""
-        prepared = self._prepare(choose_source)
+        plan = self.access.retry_with_files(choose_source)  # it may need the files of running pods
+        prepared = self._layout.complete(plan, self.find_members())
         yield prepared
         while True:
-            yield self._check_again(prepared)
-
-    def _prepare(self, choose_source: Callable[[], ClusterPlan]) -> ClusterPlan:
-        """Make the first plan, and warn if the members that are not stopped could form a quorum of their own."""
-        plan = self.access.retry_with_files(choose_source)  # it may need the files of running pods
-        self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
-        is_majority_gone = len(plan.gone) >= quorum_of(len(self.find_members().known.members))
-        if is_majority_gone or self._finder.unlisted_majority(plan.hosts):
-            self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
-        versions = [plan.former_version, *known_series(plan.hosts), *self._running_series()]
-        return replace(plan, former_version=max(versions, key=series_of))
-
-    def _running_series(self) -> list[str]:
-        """Return the release series of the members that respond. During an upgrade, their data has an older one."""
-        if not self.find_members().roster.responses:  # a probe would only wait for its timeout
-            return []
-        try:
-            members = self.cluster.probe_if_up()
-        except Problem:  # the series in their data then decides
-            return []
-        return [series_name(series_of(member.status.version)) for member in members if member.status]
-
-    def _check_again(self, prepared: ClusterPlan) -> ClusterPlan:
-        """Read the members and their hosts again under the lock, because they may have changed at the prompt."""
-        if self._action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
-            raise quorum_refusal(self.session)
-        planned = self.find_members()
-        fresh = self._finder.detect_members(fallback=planned.known)
-        if (fresh.known.cluster_id, fresh.known.places) != (planned.known.cluster_id, planned.known.places):
-            raise Problem("plan-changed", code=REFUSED)
-        if self._action.needs_outage:
-            # Raises if members that had restarted empty have accepted writes meanwhile.
-            find_emptied_members(self.session, self.cluster, fresh.roster.responses)
-
-        current = self._plan_hosts(planned)
-        require_silent(self.cluster, current.gone)
-        # After another rebuild during the prompt, the prepared db would use that cluster's revisions again.
-        if prepared.has_new_db and current.reached >= prepared.revision:
-            raise Problem("plan-changed", code=REFUSED)
-        reached = max(prepared.reached, current.reached)
-        return replace(prepared, hosts=current.hosts, relocation=current.relocation, gone=current.gone, reached=reached)
+            yield self._layout.check_again(prepared, self.find_members())
 
     # ---- from a surviving member
 
@@ -140,7 +90,7 @@ class RebuildPlanner:
         known = found.known
         self._require_outage_at_all_members(known)
         self._refuse_expired_certificates(known)
-        plan = self._plan_hosts(found)
+        plan = self._layout.plan_hosts(found)
         if not wanted:
             self._refuse_two_clusters(found)
 
@@ -173,10 +123,10 @@ class RebuildPlanner:
             cluster_id=f"{source.log.cluster_id:x}",
             data_version=source.data_version,
         )
-        if source.uncommitted is None:
+        if source.copy is None:
             return plan  # its files are changing, so the steps copy them once it has stopped
-        plan = with_applied_log(plan, self.journal.directory, source.uncommitted)
-        return self._make_data(plan, SourceFile(self.journal.path(SNAPSHOT), plan.source, is_from_member=True))
+        plan = with_applied_log(plan, self.journal.directory, source.copy.uncommitted)
+        return self._make_data(plan, SourceFile(source.copy.db, plan.source, is_from_member=True))
 
     def _refuse_two_clusters(self, found: FoundMembers) -> None:
         """Leave the choice to the operator if the roster has as much evidence for another cluster."""
@@ -194,7 +144,7 @@ class RebuildPlanner:
         found = self.find_members()
         self._require_outage_at_all_members(found.known)
         self._refuse_expired_certificates(found.known)
-        return self._with_salvaged_data(self._plan_hosts(found))
+        return self._with_salvaged_data(self._layout.plan_hosts(found))
 
     def _with_salvaged_data(self, plan: ClusterPlan) -> ClusterPlan:
         """Make the new data from the damaged files of the member in --from, or of the only member."""
@@ -213,7 +163,7 @@ class RebuildPlanner:
 
     def from_snapshot(self, path: str, name: str, in_snapshot: Membership) -> ClusterPlan:
         """Plan a cluster with the data of a db file, which messages call `name` and which lists `in_snapshot`."""
-        plan = self._plan_hosts(self.find_members(in_snapshot))
+        plan = self._layout.plan_hosts(self.find_members(in_snapshot))
         plan = replace(plan, known=in_snapshot.members)
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             plan = replace(plan, reached=max([plan.reached, *revisions_on_hosts(self.output, plan.hosts)]))
@@ -228,7 +178,7 @@ class RebuildPlanner:
     def _require_outage_at_all_members(self, known: Membership) -> None:
         """For a repair that needs an outage: add all members to the client's endpoints, and refuse if they serve."""
         urls = unasked_urls(self.cluster, known.members)
-        if urls and self._action.needs_outage:
+        if urls and self.request.action.needs_outage:
             self.cluster.follow([*self.cluster.client.endpoints, *urls])
             refuse_serving(self.session, self.cluster)
 
@@ -236,48 +186,6 @@ class RebuildPlanner:
         """An expired certificate would explain the outage, and would also stop the new cluster."""
         members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in known.members]
         self.check_certificates([MemberStatus(member) for member in members])
-
-    def _plan_hosts(self, found: FoundMembers) -> ClusterPlan:
-        """Return a plan that has its members and hosts, but no source yet."""
-        known, request, stamp = found.known, self.request, self.journal.stamp
-        wanted = wanted_members(self.output, known, only=request.only, gone=self._action.gone)
-        present = [member for member in known.members if member.name not in self._action.gone]
-        if request.names_members:
-            find_host = partial(self._finder.find_host, everyone=present, roster=found.roster)
-            hosts, relocation = plan_relocation(
-                self.session, self.output, self.journal, request.ca_keys, present, wanted, find_host
-            )
-        else:
-            hosts, relocation = self._finder.find_hosts(present, found.roster), Relocation()
-
-        on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
-        for host in hosts:
-            report_data_dir(self.output, host)
-        new_hosts = [host for host in hosts if host.name in wanted]
-        refuse_partitioned(new_hosts)
-        return ClusterPlan(
-            hosts=tuple(hosts),
-            members=tuple(wanted),
-            gone=self._left_behind(known, hosts),
-            relocation=without_force(self.output, relocation, new_hosts),
-            stamp=stamp,
-            token=f"recovered-{stamp}",
-            cluster_id=self.session.recorded_id,
-            known=known.members,
-            origin=request.origin,
-            reached=reached_revision(self.session, self.output, self.cluster, request.origin),
-        )
-
-    def _left_behind(self, known: Membership, hosts: Sequence[MemberHost]) -> tuple[KnownMember, ...]:
-        """Return the old members that are not stopped, with the client URLs at which they must not serve."""
-        gone = []
-        for member in known.members:
-            if member.name in self._action.gone:
-                gone.append(member if member.client_urls else self._finder.as_recorded(member))
-        unlisted = self._finder.unlisted_majority(hosts)
-        if unlisted and self._finder.serving_lists:  # the old cluster serves, and --members would not stop it
-            require_silent(self.cluster, unlisted)
-        return tuple(dict.fromkeys([*gone, *unlisted]))
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
         """Call `make_data` before any member has stopped. A failure is therefore a refusal."""

@@ -2,6 +2,14 @@
 
 The best log can belong to a damaged db file. So the member's files are copied and restored on this machine. A copy of
 a running member's files may be inconsistent without any damage; a valid snapshot from its API then counts instead.
+
+    evidence                             left beside the journal
+    files that did not change            a `StableCopy`, from which the planner makes the new data
+    files that changed during the copy   nothing
+    a snapshot, after its files failed   nothing
+    a snapshot of a running pod          that snapshot, as a backup
+
+Without a stable copy, the operation copies the member's files once it has stopped.
 """
 
 from __future__ import annotations
@@ -9,8 +17,8 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -34,14 +42,23 @@ _BACKUP: Final = "before.db"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StableCopy:
+    """A member's data dir, copied to COPY beside the journal while it did not change."""
+
+    db: str
+    """The path of the db file to which its whole log was applied."""
+    uncommitted: int
+    """The number of those entries that were above its commit index."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class VerifiedSource:
     """A member whose data restores."""
 
     log: DataPosition
     data_version: str
     """The oldest release that opens its data."""
-    uncommitted: int | None = None
-    """The entries above its commit index, if its data is beside the journal as COPY and SNAPSHOT; otherwise None."""
+    copy: StableCopy | None = None
     all_logs: Sequence[DataPosition] = ()
     damage: Mapping[str, str] = field(default_factory=dict)
     """By name: why members with an equally good log were rejected."""
@@ -81,17 +98,19 @@ class SourceVerifier:
 
     def _verify(self, log: DataPosition) -> VerifiedSource:
         """Verify a member by its files or by its snapshot. Raises _DamagedError."""
-        # Opening the files of a running pod needs a confirmation, so its snapshot is tried first.
-        if log.is_reported and (source := self._verify_snapshot(log)):
+        # `is_reported`: only the API has shown this log, because opening a running pod's files needs a confirmation.
+        # Those files are unchecked, and may not outlast the stop, so its snapshot is kept.
+        keep_as = self.journal.path(_BACKUP) if log.is_reported else None
+        if log.is_reported and (source := self._verify_snapshot(log, keep_as)):
             return source
         try:
-            return self._verify_files(log)
+            return self._copy_and_restore(log)
         except _DamagedError:
-            if source := self._verify_snapshot(log):
+            if source := self._verify_snapshot(log, keep_as):
                 return source
             raise
 
-    def _verify_files(self, log: DataPosition) -> VerifiedSource:
+    def _copy_and_restore(self, log: DataPosition) -> VerifiedSource:
         """Copy the member's files, and apply their whole log. The result is kept only if they have not changed."""
         host = next(host for host in self.hosts if host.name == log.name)
         copy, db = self.journal.path(COPY), self.journal.path(SNAPSHOT)
@@ -108,7 +127,7 @@ class SourceVerifier:
 
         source = VerifiedSource(log=log, data_version=storage_version(db))
         if is_unchanged:
-            return replace(source, uncommitted=uncommitted)
+            return replace(source, copy=StableCopy(db=db, uncommitted=uncommitted))
         self._discard_copy()  # it may mix two states, without any damage that shows
         return source
 
@@ -116,22 +135,27 @@ class SourceVerifier:
         shutil.rmtree(self.journal.path(COPY), ignore_errors=True)
         self.journal.discard(SNAPSHOT)
 
-    def _verify_snapshot(self, log: DataPosition) -> VerifiedSource | None:
+    def _verify_snapshot(self, log: DataPosition, keep_as: str | None) -> VerifiedSource | None:
         """Download and verify the member's snapshot. Returns None if it does not run, or sends no valid one."""
         member = next(member for member in self.known.members if member.name == log.name)
         for url in member.client_urls:
             with suppress(RequestError), ignored("does-not-restore"):
                 status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
-                if status.header.cluster_id == log.cluster_id:
-                    return self._download(log, MemberStatus(Member(name=log.name), endpoint=url, status=status))
+                if status.header.cluster_id != log.cluster_id:
+                    continue
+                sender = MemberStatus(Member(name=log.name), endpoint=url, status=status)
+                with self._temporary_snapshot(sender) as path:
+                    verify_source(path, log.name)
+                    source = VerifiedSource(log=log, data_version=storage_version(path))
+                    if keep_as is not None:
+                        os.replace(path, keep_as)
+                return source
         return None
 
-    def _download(self, log: DataPosition, member: MemberStatus) -> VerifiedSource:
+    @contextmanager
+    def _temporary_snapshot(self, member: MemberStatus) -> Iterator[str]:
+        """Download a member's snapshot, and yield its path."""
         with tempfile.TemporaryDirectory(dir=self.journal.directory) as scratch:
             path = os.path.join(scratch, "db")
             save_snapshot(self.cluster, member, path)
-            verify_source(path, log.name)
-            source = VerifiedSource(log=log, data_version=storage_version(path))
-            if log.is_reported:  # its files are unchecked, and may not outlast the stop
-                os.replace(path, self.journal.path(_BACKUP))
-        return source
+            yield path

@@ -1,0 +1,61 @@
+"""Decides how much the doctor reads. Reads nothing itself.
+
+`ids` are the checks that were requested by name, as in `balsadm doctor hash-differs`. They are empty for a plain
+`doctor`, which runs all checks at a moderate cost. `recover` names all of its checks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from balsad.balsadm.doctor.checks import (
+    BACKUPS,
+    CERTIFICATES,
+    CHECKS,
+    HOSTS,
+    METRICS,
+    needs,
+)
+from balsad.balsadm.survey.cluster_survey import ClusterSurvey, Depth
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.host import DataState
+
+
+def survey_depth(ids: Sequence[str]) -> Depth:
+    """Visit all hosts if a check is about them, or advises a repair, which depends on the data that they have."""
+    if HOSTS in needs(ids) or any(CHECKS[id].is_advised for id in ids):
+        return Depth.ALL_HOSTS
+    return Depth.LOCAL
+
+
+def status_sources(survey: ClusterSurvey, *, has_cluster_file: bool, is_thorough: bool) -> frozenset[str]:
+    """Return the sources that `balsadm status` reads after its survey."""
+    wanted = {BACKUPS} if has_cluster_file else set()
+    if is_thorough:
+        wanted |= {CERTIFICATES, METRICS}
+    elif survey.failure is not None or not all(member.is_healthy for member in survey.members):
+        wanted.add(CERTIFICATES)  # an expired one may be the cause
+    if any(not member.quota for member in survey.facts.responding):
+        wanted.add(METRICS)  # before 3.6, only they have the quota
+    return frozenset(wanted)
+
+
+def adjust_sources(wanted: frozenset[str], ids: Sequence[str], facts: Facts) -> frozenset[str]:
+    """Return the sources to read, given those that the checks declare and what the survey has found."""
+    if _advises_replacement(ids, facts):
+        return wanted - {BACKUPS}
+    return wanted
+
+
+def hashes_large_stores(ids: Sequence[str], facts: Facts) -> bool:
+    """Whether to hash a store of any size. That reads all of it, so the check must have been named."""
+    return "hash-differs" in ids and not _advises_replacement(ids, facts)
+
+
+def _advises_replacement(ids: Sequence[str], facts: Facts) -> bool:
+    """Whether a named check will advise replacing a member's lost data from the quorum.
+
+    The slow readings can then wait for the check after that repair.
+    """
+    has_lost_data = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
+    return "member-down" in ids and facts.has_quorum and has_lost_data

@@ -1,0 +1,129 @@
+"""The part of a rebuild's plan that is the same for every source: which servers stop, join, or are left behind.
+
+plan_hosts    before the source is chosen
+complete      once the plan has its source, before the prompt
+check_again   after the prompt, under the lock
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import quorum_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import series_name, series_of
+from balsad.balsadm.hosts.mounts import require_mounted
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.verification import require_silent
+from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.db_metadata import known_series
+from balsad.balsadm.operations.recover.outage_gate import (
+    find_emptied_members,
+    quorum_refusal,
+)
+from balsad.balsadm.operations.recover.partitions import refuse_partitioned
+from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
+from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
+from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.member_search.member_hosts import report_data_dir
+
+
+@dataclass(frozen=True, slots=True)
+class LayoutPlanner:
+    """Changes nothing. All methods raise Problem."""
+
+    session: ClusterSession
+    output: Output
+    cluster: ClusterClient
+    journal: Journal
+    request: RebuildRequest
+    finder: HostFinder
+
+    def plan_hosts(self, found: FoundMembers) -> ClusterPlan:
+        """Return a plan that has its members and hosts, but no source yet."""
+        known, request, stamp = found.known, self.request, self.journal.stamp
+        wanted = wanted_members(self.output, known, only=request.only, gone=self.request.action.gone)
+        present = [member for member in known.members if member.name not in self.request.action.gone]
+        if request.names_members:
+            find_host = partial(self.finder.find_host, everyone=present, roster=found.roster)
+            hosts, relocation = plan_relocation(
+                self.session, self.output, self.journal, request.ca_keys, present, wanted, find_host
+            )
+        else:
+            hosts, relocation = self.finder.find_hosts(present, found.roster), Relocation()
+
+        on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
+        for host in hosts:
+            report_data_dir(self.output, host)
+        new_hosts = [host for host in hosts if host.name in wanted]
+        refuse_partitioned(new_hosts)
+        return ClusterPlan(
+            hosts=tuple(hosts),
+            members=tuple(wanted),
+            gone=self._left_behind(known, hosts),
+            relocation=without_force(self.output, relocation, new_hosts),
+            stamp=stamp,
+            token=f"recovered-{stamp}",
+            cluster_id=self.session.recorded_id,
+            known=known.members,
+            origin=request.origin,
+            reached=reached_revision(self.session, self.output, self.cluster, request.origin),
+        )
+
+    def _left_behind(self, known: Membership, hosts: Sequence[MemberHost]) -> tuple[KnownMember, ...]:
+        """Return the old members that are not stopped, with the client URLs at which they must not serve."""
+        gone = []
+        for member in known.members:
+            if member.name in self.request.action.gone:
+                gone.append(member if member.client_urls else self.finder.as_recorded(member))
+        unlisted = self.finder.unlisted_majority(hosts)
+        if unlisted and self.finder.serving_lists:  # the old cluster serves, and --members would not stop it
+            require_silent(self.cluster, unlisted)
+        return tuple(dict.fromkeys([*gone, *unlisted]))
+
+    def complete(self, plan: ClusterPlan, found: FoundMembers) -> ClusterPlan:
+        """Add the old cluster's version, and warn if the members that are not stopped could form their own quorum."""
+        self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
+        is_majority_gone = len(plan.gone) >= quorum_of(len(found.known.members))
+        if is_majority_gone or self.finder.unlisted_majority(plan.hosts):
+            self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
+        versions = [plan.former_version, *known_series(plan.hosts), *self._running_series(found)]
+        return replace(plan, former_version=max(versions, key=series_of))
+
+    def _running_series(self, found: FoundMembers) -> list[str]:
+        """Return the release series of the members that respond. During an upgrade, their data has an older one."""
+        if not found.roster.responses:  # a probe would only wait for its timeout
+            return []
+        try:
+            members = self.cluster.probe_if_up()
+        except Problem:  # the series in their data then decides
+            return []
+        return [series_name(series_of(member.status.version)) for member in members if member.status]
+
+    def check_again(self, prepared: ClusterPlan, planned: FoundMembers) -> ClusterPlan:
+        """Read the members and their hosts again under the lock, because they may have changed at the prompt."""
+        if self.request.action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
+            raise quorum_refusal(self.session)
+        fresh = self.finder.detect_members(fallback=planned.known)
+        if (fresh.known.cluster_id, fresh.known.places) != (planned.known.cluster_id, planned.known.places):
+            raise Problem("plan-changed", code=REFUSED)
+        if self.request.action.needs_outage:
+            # Raises if members that had restarted empty have accepted writes meanwhile.
+            find_emptied_members(self.session, self.cluster, fresh.roster.responses)
+
+        current = self.plan_hosts(planned)
+        require_silent(self.cluster, current.gone)
+        # After another rebuild during the prompt, the prepared db would use that cluster's revisions again.
+        if prepared.has_new_db and current.reached >= prepared.revision:
+            raise Problem("plan-changed", code=REFUSED)
+        reached = max(prepared.reached, current.reached)
+        return replace(prepared, hosts=current.hosts, relocation=current.relocation, gone=current.gone, reached=reached)
