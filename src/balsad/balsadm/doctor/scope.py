@@ -42,6 +42,8 @@ def status_sources(survey: ClusterSurvey, *, has_cluster_file: bool, is_thorough
 
 def adjust_sources(wanted: frozenset[str], ids: Sequence[str], facts: Facts) -> frozenset[str]:
     """Return the sources to read, given those that the checks declare and what the survey has found."""
+    if "cluster-mismatch" in ids and _has_new_cluster_id(facts):
+        return wanted | {BACKUPS}  # they show whether the cluster has started empty, and must not be recorded
     if _advises_replacement(ids, facts):
         return wanted - {BACKUPS}
     return wanted
@@ -59,3 +61,9 @@ def _advises_replacement(ids: Sequence[str], facts: Facts) -> bool:
     """
     has_lost_data = any(member.host.data in (DataState.MISSING, DataState.DAMAGED) for member in facts.members)
     return "member-down" in ids and facts.has_quorum and has_lost_data
+
+
+def _has_new_cluster_id(facts: Facts) -> bool:
+    """Whether members respond, and none has the cluster ID that the cluster file records."""
+    cluster_ids = {member.cluster_id for member in facts.responding}
+    return bool(facts.recorded_id and cluster_ids) and facts.recorded_id not in cluster_ids
