@@ -93,7 +93,8 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
 
     if facts.responding:
         # A former host that is off would delay every `status`. But a single member is what most fixes by hand leave.
-        asks_former = depth is not Depth.FAILED_HOSTS or len(members) == 1
+        must_be_quick = depth is Depth.FAILED_HOSTS
+        asks_former = not must_be_quick or len(members) == 1
         facts = with_rivals(facts, session, asks_former=asks_former)
     if depth.is_thorough:
         facts = with_revision_gaps(facts, session, members)

@@ -78,9 +78,8 @@ def survey_members(
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
     from balsad.balsadm.survey.host_visits.conclusions import with_visits
 
-    # Only a fault is worth asking for a password. A cluster of one or two may be what a fix by hand has left.
-    may_have_fault = not all_serve or len(members) <= 2 or initial_facts(sources).repair is not None
-    with visiting_hosts(depth, may_prompt=depth is Depth.REPAIR and may_have_fault) as renew_deadline:
+    may_prompt = depth is Depth.REPAIR and _is_worth_a_password(sources, members, all_serve=all_serve)
+    with visiting_hosts(depth, may_prompt=may_prompt) as renew_deadline:
         if failure is not None and may_find_members_elsewhere(failure):
             members, failure = probe_known(session, find_members(sources, depth, skipped), failure)
         facts = facts_from_probes(sources, members, depth)
@@ -88,11 +87,22 @@ def survey_members(
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, skipped)
     facts = with_visits(facts, visits)
     if failure is not None:
-        # The transport records each host that has refused ssh or sudo during this command, also before the survey.
-        refusals = [refusal for _reason, refusal in list(ATTENDANCE.refusals.values())]
-        blocking = blocking_refusal(refusals, members, failure, lacks_tls_files=session.connection.lacks_tls_files)
-        facts = replace(facts, refused_access=blocking)
+        facts = _with_refused_access(sources, facts, members, failure)
     return ClusterSurvey(facts, members, failure, visits)
+
+
+def _is_worth_a_password(sources: Sources, members: Sequence[MemberStatus], *, all_serve: bool) -> bool:
+    """Whether there may be a fault. For a healthy cluster, ssh should not prompt."""
+    may_have_lost_members = len(members) <= 2  # as after a fix by hand
+    return not all_serve or may_have_lost_members or initial_facts(sources).repair is not None
+
+
+def _with_refused_access(sources: Sources, facts: Facts, members: Sequence[MemberStatus], failure: Problem) -> Facts:
+    """Add the refusal of ssh or sudo, if any, because of which the members or their certificates are unknown."""
+    # The transport records each refusal during this command, also before the survey.
+    refusals = [refusal for _reason, refusal in list(ATTENDANCE.refusals.values())]
+    lacks_tls_files = sources.session.connection.lacks_tls_files
+    return replace(facts, refused_access=blocking_refusal(refusals, members, failure, lacks_tls_files=lacks_tls_files))
 
 
 def probe_facts(sources: Sources) -> tuple[Facts, list[MemberStatus]]:

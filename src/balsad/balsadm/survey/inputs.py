@@ -53,10 +53,7 @@ class Depth(Enum):
     LOCAL = auto()
     """The members' API and this machine: for the guard, the web UI and `doctor --skip-hosts`."""
     FAILED_HOSTS = auto()
-    """Also the hosts of members that do not serve, over ssh: for `status`.
-
-    To stay quick, it alone asks at the addresses of former members only if a single member is left.
-    """
+    """Also the hosts of members that do not serve, over ssh: for `status`."""
     ALL_HOSTS = auto()
     """Also all other hosts, the members' files and the copies of the data: for `doctor`."""
     REPAIR = auto()

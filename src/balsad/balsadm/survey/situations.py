@@ -14,11 +14,13 @@ from typing import Final
 
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table import (
+    best_source,
     blockers,
     clones,
     history_choice,
     members,
     moved_hosts,
+    nameless_members,
     open_operations,
     sources,
     unexamined,
@@ -159,7 +161,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Start it, or `recover quorum`",
         ),
         TableRule(
-            sources.unread_sources,
+            sources.needs_thorough_survey,
             (Id.UNVISITED,),
             "There is a choice of data, and the command does not compare copies",
             "`recover`",
@@ -171,7 +173,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`--gone MEMBER,...` or `--address`; if no host is left, `restore --members`",
         ),
         TableRule(
-            sources.named_source,
+            best_source.named_source,
             (Id.RESTORE,),
             "`--from` names another source than an intact member",
             "`restore` or `recover data`",
@@ -183,12 +185,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Make them readable, or `--from COPY`",
         ),
         TableRule(
-            sources.best_source,
+            best_source.best_copy,
             (Id.MAJORITY_WITHOUT_DATA, Id.MORE_ELSEWHERE, Id.ONLY_DAMAGED_DATA, Id.BACKUP_ONLY, Id.FOUND_COPY),
             "A copy of the data is left",
             "By the copy with the most keys: `recover quorum`, `recover data`, `restore latest` or `--from COPY`",
         ),
-        TableRule(sources.no_source, (Id.NO_DATA,), "No copy was found", "`--from FILE`"),
+        TableRule(best_source.no_source, (Id.NO_DATA,), "No copy was found", "`--from FILE`"),
     ),
     Stage.QUORUM: (
         TableRule(
@@ -214,7 +216,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
         TableRule(blockers.failing, _FAILING, "A member runs but does not serve", "A command that shows why"),
         TableRule(
-            members.unstarted,
+            nameless_members.unstarted,
             (Id.UNSTARTED, Id.UNJOINED, Id.WITHOUT_DATA, Id.UNVISITED, Id.NO_ACCESS, Id.NOT_LISTENING),
             "A listed member has no client URL, and was not found serving",
             "`recover member`, or `member remove` if it is not needed",

@@ -12,11 +12,11 @@ from balsad.balsadm.cluster.server_reports import ServerReport, likely_client_ur
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, classify
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
-from balsad.balsadm.survey.host_visits.examiner import possible_new_hosts
+from balsad.balsadm.survey.host_visits.installation_search import possible_new_hosts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_search.revision_gaps import judge_gap
-from balsad.balsadm.survey.member_search.rivals import with_reports
+from balsad.balsadm.survey.member_search.rival_reports import with_reports
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import RecoverMember, Reset

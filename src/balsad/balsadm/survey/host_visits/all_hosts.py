@@ -1,39 +1,27 @@
-"""Visits the members' hosts, all at once. `examiner.py` does each visit.
-
-Two tests follow that need more than one host's evidence: for a firewall between two members, and for a db file that
-is ahead of what its member reports.
-"""
+"""Visits the members' hosts, all at once. `examiner.py` does each visit, and `cross_checks.py` the tests after it."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 
-from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.members import MemberStatus, call_endpoint
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import start_of
 from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.machine import (
-    machine_of,
     on_all,
 )
 from balsad.balsadm.hosts.transport.ssh import ssh_to
+from balsad.balsadm.survey.host_visits.cross_checks import closed_peer_port, with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
-from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
 from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,
-)
-from balsad.balsadm.survey.readings.host import (
-    HostAccess,
-    Obstacle,
 )
 
 
@@ -63,11 +51,11 @@ def visit_hosts(
         results = on_all(selected, lambda member: _visit(session, examiner, member, new_addresses))
     visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
 
-    closed_ports = on_all(cut_off, lambda member: _closed_peer_port(member, visits))
+    closed_ports = on_all(cut_off, lambda member: closed_peer_port(member, visits))
     for member, obstacle in zip(cut_off, closed_ports, strict=True):
         if obstacle is not None:
             visits[member.name] = visits[member.name].with_evidence(obstacle=obstacle)
-    return {member.name: _with_skipped_entries(sources, member, visits[member.name]) for member in selected}
+    return {member.name: with_skipped_entries(sources, member, visits[member.name]) for member in selected}
 
 
 def _visit(
@@ -103,42 +91,3 @@ def _recorded_name(session: ClusterSession, member: MemberFacts) -> str:
             if known.peer_urls == member.peer_urls:
                 return known.name
     return member.name
-
-
-def _closed_peer_port(member: MemberFacts, visits: Mapping[str, Visit]) -> Obstacle | None:
-    """Find a peer port that the member's own host can connect to, and another member's host cannot."""
-    evidence, host = visits[member.name].evidence, visits[member.name].installation.host
-    if evidence.obstacle is not None or evidence.access is not HostAccess.EXAMINED or host.pod:
-        return None
-    examined = [visit.installation.host for visit in visits.values() if visit.evidence.access is HostAccess.EXAMINED]
-    other_host = next((other for other in examined if other.ssh != host.ssh), None)
-    url = next((url for url in member.peer_urls if url.startswith("http")), None)
-    if url is None or other_host is None:
-        return None
-    with suppress(Problem):  # the member then counts as cut off for an unknown reason
-        if machine_of(host).can_connect(url) and not machine_of(other_host).can_connect(url):
-            command = "; ".join(end.command_from_here("iptables-save") for end in (host, other_host))
-            return Obstacle(id="peer-port", command=command, facts={"url": url, "other": other_host.place})
-    return None
-
-
-def _with_skipped_entries(sources: Sources, member: MemberFacts, visit: Visit) -> Visit:
-    """Mark a serving member whose db file is ahead of its log.
-
-    etcd starts a new log beside an old db file if its WAL was deleted. It then serves reads, and applies nothing.
-    """
-    if member.health is not Health.HEALTHY or visit.db_index is None or visit.db_index <= member.applied:
-        return visit
-    session = sources.session
-    try:  # ask again, because it may have applied entries since its probe
-        status = session.call(
-            call_endpoint(
-                session.client, member.endpoint, lambda own: own.maintenance.status(timeout=session.timeout_s)
-            )
-        )
-        if visit.db_index <= max(status.raftIndex, status.raftAppliedIndex):
-            return visit
-        stop_command = supervisor_of(visit.installation.host).stop_command()
-    except Problem as problem:
-        return visit.with_evidence(unread_files=unknown_because(sources.output.text, problem))
-    return visit.with_evidence(skips_entries=True, stop_command=stop_command)

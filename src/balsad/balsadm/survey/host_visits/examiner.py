@@ -18,22 +18,20 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import start_command
 from balsad.balsadm.hosts.rejoining import forces_new_cluster, require_intact_files
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
-from balsad.balsadm.hosts.transport.ssh import ssh_to
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
 from balsad.balsadm.survey.host_visits import listeners, obstacles
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
+from balsad.balsadm.survey.host_visits.installation_search import ONLY_OTHER_MEMBERS, find_installation
 from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
     is_about_other_certificate,
@@ -55,11 +53,7 @@ from balsad.balsadm.survey.readings.host import (
 )
 from balsad.balsadm.texts import Texts
 
-_THIS_MACHINE: Final = "127.0.0.1"
-
 # The IDs of the problems from `hosts/` that a visit turns into evidence.
-_ONLY_OTHER_MEMBERS: Final = "data-of-others"
-"""The host has settings for etcd, but only those of other members."""
 _DATA_OFF_VOLUME: Final = "data-off-volume"
 """A static pod's data directory is on no hostPath volume."""
 _FILES_DELETED: Final = "files-deleted"
@@ -91,7 +85,7 @@ class HostExaminer:
 
     def visit(self, member: MemberFacts, settings: Mapping[str, str], *, has_new_address: bool = False) -> Visit:
         """Examine the member's host. What could not be examined is part of the evidence."""
-        installation = _find_installation(member, settings, self.facts, has_new_address=has_new_address)
+        installation = find_installation(member, settings, self.facts, has_new_address=has_new_address)
         try:
             return self._examine(member, installation)
         except Problem as problem:
@@ -125,7 +119,7 @@ class HostExaminer:
             diagnosis = self._read_log(host)
 
         evidence = evidence_of_failure(self.texts, host, problem)
-        lacks_settings = evidence.access is HostAccess.BLANK or problem.id == _ONLY_OTHER_MEMBERS
+        lacks_settings = evidence.access is HostAccess.BLANK or problem.id == ONLY_OTHER_MEMBERS
         if problem.id == _DATA_OFF_VOLUME:  # also if it serves: its data ends with its container
             obstacle = Obstacle(id=problem.id, command=str(problem.facts["command"]), facts=problem.facts)
             evidence = replace(evidence, obstacle=obstacle)
@@ -212,37 +206,6 @@ def _wait_for_starting_container(host: MemberHost) -> None:
 
 
 # ---- the installation
-
-
-def _find_installation(
-    member: MemberFacts, settings: Mapping[str, str], facts: Facts, *, has_new_address: bool
-) -> Installation:
-    """Look for the member on its host, and elsewhere if that host's address may have changed."""
-    known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
-    installation = inspect_installation(known, settings)
-    if has_new_address and installation.problem is not None and installation.server is None:
-        # The operator may have put the new address into its settings already.
-        return inspect_installation(known, settings, has_new_address=True)
-
-    if installation.problem is None or installation.host.pod or "ssh" in settings or member.health.is_running:
-        return installation
-    for address in possible_new_hosts(member, installation.problem, facts):
-        moved = inspect_installation(known, {**settings, "ssh": ssh_to(address)})
-        if moved.problem is None and listeners.addresses_if_moved(moved):
-            return moved
-    return installation
-
-
-def possible_new_hosts(member: MemberFacts, problem: Problem, facts: Facts) -> list[str]:
-    """List the addresses at which to look for a member that was not found at its own."""
-    if isinstance(problem, HostUnreachable):
-        return [_THIS_MACHINE]
-    if problem.id != _ONLY_OTHER_MEMBERS:
-        return []
-    # Another member's host has its address, so the hosts may have exchanged addresses.
-    silent = [other for other in facts.members if not other.responds and other.peer_urls]
-    addresses = {hostname_of(other.peer_urls[0]) for other in silent} - set(map(hostname_of, member.peer_urls))
-    return [_THIS_MACHINE, *sorted(addresses)]
 
 
 def _with_embedded_server(installation: Installation) -> Installation:

@@ -1,38 +1,31 @@
 """Finds members that the cluster file lists but the cluster has lost, as after `etcd --force-new-cluster`.
 
-That flag keeps the cluster ID and removes all members but one, so the rest looks like a healthy cluster. The API does
-not show how members were removed. A removal counts as deliberate if balsadm made it, if more than one member remained,
-or if the remaining member has not been restarted since the others were recorded.
+That flag keeps the cluster ID and removes all members but one, so the rest looks like a healthy cluster. Endpoints or
+hosts in the cluster file that belong to no member are reported in two cases:
 
-The records are the member lists that balsadm has seen, oldest first. With records of {n1, n2, n3} and then {n1}, and
-n1 restarted since the first, n2 and n3 are missing. Without such records, the cluster file's surplus entries decide.
+    balsadm's records of the member list show such a removal (`forced_removal.py`)
+    balsadm has only ever seen one member, but a cluster file that was written by hand has at least two more
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from datetime import datetime
-from http.client import HTTPException
-from itertools import pairwise
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, membership_of
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
-from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import ClusterState
+from balsad.balsadm.survey.member_search.forced_removal import removed_by_force
 from balsad.balsadm.survey.readings.cluster import address
 from balsad.balsadm.survey.table.actions import RecoverMember
 
 # The `source` of a record is the name of the command that has written it. These are prefixes of such names.
-_REMOVING_COMMANDS: Final = ("member ", "recover ", "restore")
 _FILE_WRITING_COMMANDS: Final = ("cluster",)
 
 LOWERED_STATES: Final = {ClusterState.HEALTHY: ClusterState.DEGRADED, ClusterState.SINGLE: ClusterState.AT_RISK}
@@ -56,7 +49,7 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     extra_names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
     if not extra_endpoints and not extra_names:  # the cluster file agrees with the member list
         return None
-    removed = _removed_by_force(session, members, current)
+    removed = removed_by_force(session, members, current)
     if isinstance(removed, Unknown):
         return removed
     if not removed and not _is_unrecorded_single(session.recorded, current):
@@ -81,61 +74,6 @@ def _name_missing(removed: Sequence[KnownMember], extra_names: list[str], extra_
     if len(extra_names) > 1:
         return extra_names
     return extra_endpoints if len(extra_endpoints) > 1 else []
-
-
-def _removed_by_force(
-    session: ClusterSession, members: Sequence[MemberStatus], current: Membership
-) -> list[KnownMember] | Unknown:
-    """List the members that the last removal took out and that have not returned, unless it was deliberate."""
-    removal = _last_removal(session.recorded, current)
-    if removal is None:
-        return []
-    before, after = removal
-    remaining_ids = _ids_of(before) & _ids_of(after)
-    if len(remaining_ids) != 1 or after.source.startswith(_REMOVING_COMMANDS):
-        return []  # the flag leaves exactly one member, and balsadm removes members only on request
-    survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
-    if survivor is None:
-        return []
-    was_restarted = _was_restarted(session, survivor, since=before.at)
-    if isinstance(was_restarted, Unknown):
-        return was_restarted
-    if not was_restarted:  # the flag takes effect only at a start
-        return []
-
-    current_urls = {url for member in current.members for url in member.peer_urls}
-    removed = []
-    for member in before.members:
-        has_returned = member.name in current.names or current_urls.intersection(member.peer_urls)
-        if member.peer_urls and not has_returned:
-            removed.append(member)
-    return removed
-
-
-def _last_removal(recorded: Sequence[Membership], current: Membership) -> tuple[Membership, Membership] | None:
-    """Return the member lists before and after the last change that has removed a member."""
-    history = [record for record in recorded if record.cluster_id == current.cluster_id]
-    for after, before in pairwise([current, *reversed(history)]):
-        if _ids_of(before) - _ids_of(after):
-            return before, after
-    return None
-
-
-def _ids_of(membership: Membership) -> set[str]:
-    return {member.id for member in membership.members}
-
-
-def _was_restarted(session: ClusterSession, member: MemberStatus, *, since: str) -> bool | Unknown:
-    """Read from the member's metrics whether it was started after this ISO time."""
-    connection = session.connection
-    try:
-        metrics, _ = fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))
-        started_at = metrics.value("process_start_time_seconds")
-        if started_at is None:
-            return Unknown("no process_start_time_seconds")
-        return started_at > datetime.fromisoformat(since).timestamp()
-    except (OSError, HTTPException, ValueError) as error:
-        return Unknown(why_unreachable(error))
 
 
 def _is_unrecorded_single(recorded: Sequence[Membership], current: Membership) -> bool:

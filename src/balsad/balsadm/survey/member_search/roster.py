@@ -19,10 +19,12 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, is_among
+from balsad.balsadm.survey.member_search.roster_cluster import newest_list, tied_cluster_id
+from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, is_among, only_named
+from balsad.balsadm.survey.member_search.roster_hosts import salvage_member_list
 from balsad.balsadm.survey.member_search.roster_members import started_members, with_recorded_members
 from balsad.balsadm.survey.member_search.roster_outsiders import find_declared_gone, find_strays, find_unexamined_hosts
-from balsad.balsadm.survey.member_search.roster_search import RosterSearch, only_named
+from balsad.balsadm.survey.member_search.roster_search import RosterSearch
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,21 +55,21 @@ def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collectio
 
     if roster is None and detected is not None and not evidence.record.members and not evidence.data:
         # If this machine has lost its address, no endpoint leads to its data. Its own list then serves as the record.
-        evidence.record = Membership(members=only_named(detected.stored_members))
+        search.adopt_local_list()
         roster = _search_members(session, search, gone)
-    return roster or _build_roster(evidence, search.salvage_member_list())
+    return roster or _build_roster(evidence, salvage_member_list(evidence.data))
 
 
 def _search_members(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:
     """Ask the servers and, unless a quorum confirms their list, the hosts. Returns None if no member is found."""
     evidence = search.evidence
     search.ask_servers()
-    listed = evidence.newest_list()
+    listed = newest_list(evidence)
     if search.is_confirmed_by_quorum(listed):
         return _build_roster(evidence, replace(listed, members=only_named(listed.members)))
 
     search.visit_hosts()
-    listed = evidence.newest_list()
+    listed = newest_list(evidence)
     members = with_recorded_members(evidence, listed, started_members(evidence, listed))
     if not members:
         return None
@@ -84,7 +86,7 @@ def _search_members(session: ClusterSession, search: RosterSearch, gone: Collect
 
 def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
     members = tuple(sorted(membership.members, key=lambda member: member.name))
-    rival_id = evidence.tied_cluster_id(membership)
+    rival_id = tied_cluster_id(evidence, membership)
     return Roster(
         membership=replace(membership, members=members),
         responses=evidence.responses,

@@ -15,8 +15,7 @@ from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.survey.member_files.histories import covers_every_quorum, has_same_history
-from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, has_endpoint, is_among
-from balsad.balsadm.survey.member_search.roster_search import only_named
+from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, has_endpoint, is_among, only_named
 
 
 def find_strays(evidence: RosterEvidence, membership: Membership, tied_cluster_id: str) -> list[KnownMember]:

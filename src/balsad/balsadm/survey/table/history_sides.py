@@ -27,7 +27,7 @@ def competing_copies(case: Case) -> list[DataCopy]:
     facts = case.facts
     copies: dict[str, DataCopy] = {}
     for copy in facts.copies:
-        # If a new cluster is needed, `sources.py` chooses among files and damaged members.
+        # If a new cluster is needed, `best_source.py` chooses among files and damaged members.
         is_intact_server = copy.is_server and not copy.is_damaged
         if copy.is_missed and (case.can_serve or is_intact_server):
             copies[copy.name] = copy

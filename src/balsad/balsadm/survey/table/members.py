@@ -7,12 +7,10 @@ operator has confirmed what no survey can know, such as that a member is not nee
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.table.actions import (
     AddOnHost,
     Operate,
@@ -32,7 +30,6 @@ from balsad.balsadm.survey.table.case import (
 from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.rebuilds import member_entries
 from balsad.balsadm.survey.table.situation import (
-    RECOVER,
     Question,
     Situation,
     SituationId,
@@ -40,7 +37,6 @@ from balsad.balsadm.survey.table.situation import (
     recover_with,
     repaired_by,
 )
-from balsad.balsadm.survey.table.unexamined import ask_for_access_first
 
 _RESCUE_FILE: Final = "./rescued.db"
 
@@ -95,44 +91,6 @@ def lost_hosts(case: Case) -> Iterator[Situation]:
             action=RemoveLost(member.name) if member.name in case.answers.gone else None,
             question=Question.LOST,
         )
-
-
-def unstarted(case: Case) -> Iterator[Situation]:
-    """Decide about each member that the list has without a client URL, and usually without a name."""
-    for member in case.having(Condition.UNSTARTED):
-        yield _nameless_member(member)
-
-
-def _nameless_member(member: MemberFacts) -> Situation:
-    """Judge by what is on the member's host, because a missing name does not prove that it has never started.
-
-    Members that have restarted empty list the one that still has the data without a name. So do some upgraded ones.
-    """
-    host, names = member.host, (member.name,)
-    removal = RemoveLost(member.id)  # refused if it has started since
-    has_unread_data = host.data is DataState.PRESENT and host.revision is None
-    if host.access is HostAccess.NOT_VISITED or has_unread_data:
-        return Situation(SituationId.UNVISITED, names, RECOVER)
-    if host.access in (HostAccess.DENIED, HostAccess.CHANGED_KEY):
-        return ask_for_access_first(member, removal)
-
-    name = host.installed_name
-    if not name and member.stranger is not None:
-        name = member.stranger.name
-    if not name:  # nothing is set up at its address
-        return offered(removal, SituationId.UNSTARTED, member.name)
-
-    joining = RecoverMember(name, member.peer_urls[0])
-    # A server is set up there. With damaged data, or that of another cluster, it can never join by itself.
-    if member.stranger is not None or host.data in (DataState.DAMAGED, DataState.OUTDATED):
-        return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
-    if host.is_running and (host.has_served or host.position is None):  # it may be serving at an unknown URL
-        return Situation(SituationId.NOT_LISTENING, names, host.log_command, otherwise=joining.line)
-    if host.has_served:  # it is stopped, and its data shows that it was a working member
-        return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
-    if host.data is DataState.MISSING and not host.is_running:  # added and installed, but not started
-        return replace(offered(joining, SituationId.UNJOINED, member.name), otherwise=removal.line)
-    return offered(removal, SituationId.UNSTARTED, member.name)
 
 
 def zombies(case: Case) -> Iterator[Situation]:

@@ -1,4 +1,4 @@
-"""Lists the copies of the data from which a new cluster could be made. `sources.py` advises one of them.
+"""Lists the copies of the data from which a new cluster could be made. `best_source.py` advises one of them.
 
 They are the survivors (members with intact data), the damaged members that can be salvaged, the servers and files that
 were found on the hosts, and the latest backup. `copy_order.py` ranks them.

@@ -1,0 +1,124 @@
+"""Decides from their responses which servers are a second cluster. `rivals.py` asks them.
+
+A server is a rival if all three hold:
+
+    it belongs here     it has a member's address, lists a member, is set up for this cluster, or has split off from it
+    it is separate      it has another cluster ID, or the same ID with a leader and a member list of its own
+    it matters          it has writes, or it accepts them and no other rule would notice it
+
+The usual rival is a member that was restarted with --force-new-cluster. Two special cases have names:
+
+    twin       a rival with the same IDs as a member: a package has started a cluster of one on each host
+    stranger   a server that was added with `member add`, but runs another cluster. Its entry in the member list stays
+               nameless. It is also a rival if it has writes
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
+from balsad.balsadm.cluster.server_reports import ServerReport
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.survey.readings.cluster import (
+    Facts,
+    MemberFacts,
+)
+from balsad.balsadm.survey.readings.host import (
+    EMPTY_REVISION,
+    Rival,
+    Stranger,
+)
+
+
+def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequence[str] = ()) -> Facts:
+    """Add the rivals and the strangers among these servers.
+
+    `related` are the endpoints of servers whose settings or files name this cluster's members.
+    """
+    rivals: dict[str, Rival] = {}
+    members = list(facts.members)
+    for report in reports:
+        if (rival := _as_rival(report, facts, related)) is not None:
+            rivals[rival.name] = rival
+        if (displaced := _displaced_member(report, facts)) is not None:
+            stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
+            members[facts.members.index(displaced)] = replace(displaced, stranger=stranger)
+    for known in facts.rivals:
+        rivals[known.name] = known
+    return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
+
+
+def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Rival | None:
+    """Apply the three tests at the top."""
+    named = next((member for member in facts.members if member.endpoint == report.endpoint), None)
+    nameless = _displaced_member(report, facts)
+    our_peer_urls = [url for member in facts.members for url in member.peer_urls]
+    shares_address = named is not None or report.member_at(our_peer_urls) is not None
+    is_set_up_here = report.endpoint in related
+    is_other_cluster = _is_other_cluster(report, facts)
+    is_fork = not is_other_cluster and _has_split_off(report, facts)
+    # It belongs here.
+    if not (shares_address or is_set_up_here or is_fork):
+        return None
+
+    # It is separate.
+    is_twin = _is_twin(report, facts)
+    if not (is_other_cluster or is_twin or is_fork):
+        return None
+
+    # It matters. An empty server does only if it has a leader, and clients may take it for this cluster.
+    if report.revision <= EMPTY_REVISION:
+        if named is not None or nameless is not None:
+            return None  # it is a member without data
+        if not report.leader_id or not (is_twin or is_set_up_here):
+            return None
+
+    return Rival(
+        name=named.name if named is not None else report.own_entry.name or report.endpoint,
+        endpoint=report.endpoint,
+        cluster_id=f"{report.id.cluster_id:x}",
+        revision=report.revision,
+        is_apart=is_twin or not shares_address,
+        is_twin=is_twin,
+        listed_peer_url=None if nameless is None else nameless.peer_urls[0],
+    )
+
+
+def _identify_as(report: ServerReport, member: MemberFacts) -> Occupant:
+    return identify(report.id, ServerId(int(member.cluster_id, 16), int(member.id, 16)))
+
+
+def _is_other_cluster(report: ServerReport, facts: Facts) -> bool:
+    return all(_identify_as(report, member) is Occupant.OTHER_CLUSTER for member in facts.members if member.is_alive)
+
+
+def _displaced_member(report: ServerReport, facts: Facts) -> MemberFacts | None:
+    """Find the nameless member whose peer URL this server uses for another cluster."""
+    if _is_other_cluster(report, facts):
+        for member in facts.members:
+            if member.health is Health.UNSTARTED and set(member.peer_urls).intersection(report.own_entry.peerURLs):
+                return member
+    return None
+
+
+def _is_twin(report: ServerReport, facts: Facts) -> bool:
+    """Whether the server is alone in its cluster, and has the IDs of a member that serves at other URLs.
+
+    A package's first start, or a restore without --initial-cluster, gives every host the same IDs.
+    """
+    if len(report.members) != 1:
+        return False
+    for member in facts.members:
+        if member.is_alive and _identify_as(report, member) is Occupant.MEMBER:
+            return set(member.client_urls).isdisjoint(report.own_entry.clientURLs)
+    return False
+
+
+def _has_split_off(report: ServerReport, facts: Facts) -> bool:
+    """Whether the server has a leader and a member list of its own. --force-new-cluster keeps the cluster ID."""
+    our_leaders = {member.leader_id for member in facts.members if member.is_alive and member.leader_id}
+    has_other_leader = bool(report.leader_id) and bool(our_leaders - {report.leader_id})
+    their_ids = {f"{member.ID:x}" for member in report.members}
+    return has_other_leader and their_ids != {member.id for member in facts.members}
