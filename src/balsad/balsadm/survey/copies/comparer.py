@@ -16,12 +16,13 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.history.comparison import Comparison, KeySet, compare, with_v2
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline
-from balsad.balsadm.survey.copies.current import Current, read_server_keys
+from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
 from balsad.balsadm.survey.copies.later_states import LaterStates
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import is_settled, relate
+from balsad.balsadm.survey.copies.running_servers import read_server_keys
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -70,6 +71,7 @@ class Comparer:
         if is_settled(read.copy, self.current.data):  # not worth the transfer
             return read, suspicion
         whole = self.search.with_log(read)
+        self.search.update(read, whole)  # its log is also evidence about the other copies
         return whole, self._screener.find_suspicion(whole)
 
     def _relate_salvaged(

@@ -16,7 +16,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Sources
 from balsad.balsadm.survey.copies import screen
-from balsad.balsadm.survey.copies.backups import stored_timelines
+from balsad.balsadm.survey.copies.backups import BackupCopy, stored_timelines
 from balsad.balsadm.survey.copies.comparer import Comparer
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
@@ -36,20 +36,28 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, 
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    skips_search = False
     if _is_usual_outage(search):
         current = Current.find(search) if search.found else None
-        _record_discarded(search, current)
-        skips_search = current is None or not _may_lack_writes(search, current)
-    if skips_search:
-        copies = [read.copy for read in search.found]  # a search would only delay the repair
-    else:
-        search.read_other_copies()
-        # A transfer takes longer than a survey may.
-        with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):
-            copies = _relate_all(search, scratch)
+        if current is None or not _may_lack_writes(search, current):  # a search would only delay the repair
+            return _facts_with(search, [read.copy for read in search.found], _count_discarded(search, current))
+    search.read_other_copies()
+    # A transfer takes longer than a survey may.
+    with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):
+        backups = _list_backups(search)
+        if not (search.hosts or search.found or backups or search.facts.rivals):
+            return _facts_with(search, copies=[], discarded={})
+        current = Current.find(search)
+        if search.packed:
+            open_packed(search, None if current is None else current.data, scratch)
+            current = Current.find(search)  # it must be read after all copies, and may now be one of the archives
+        discarded = _count_discarded(search, current)
+        return _facts_with(search, _relate_all(search, current, backups), discarded)
+
+
+def _facts_with(search: CopySearch, copies: Sequence[DataCopy], discarded: dict[str, int]) -> Facts:
+    """Return the facts with these results, and with everything that the search has skipped."""
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
-    return replace(search.facts, copies=tuple(copies), are_copies_read=True, unread=unread)
+    return replace(search.facts, copies=tuple(copies), discarded_writes=discarded, are_copies_read=True, unread=unread)
 
 
 def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
@@ -87,19 +95,15 @@ def _may_lack_writes(search: CopySearch, current: Current) -> bool:
     return any(Screener(search, current).find_suspicion(read) for read in search.found)
 
 
-def _relate_all(search: CopySearch, scratch: ExitStack) -> list[DataCopy]:
-    """Return the current data, and then each copy of this cluster with its relation to it."""
-    backups = []
+def _list_backups(search: CopySearch) -> list[BackupCopy]:
     if search.has_backups:
         with search.skipping("latest"):
-            backups = list(stored_timelines(search.sources.backups, search.facts))
-    if not (search.hosts or search.found or backups or search.facts.rivals):
-        return []
-    current = Current.find(search)
-    if search.packed:
-        open_packed(search, None if current is None else current.data, scratch)
-        current = Current.find(search)  # it must be read after all copies, and may now be one of the archives
-    _record_discarded(search, current)
+            return list(stored_timelines(search.sources.backups, search.facts))
+    return []
+
+
+def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[BackupCopy]) -> list[DataCopy]:
+    """Return the current data, and then each copy of this cluster with its relation to it."""
     if current is None:  # there is nothing to compare with
         salvaged = (salvage_if_it_could_win(search, read, None) for read in search.found)
         return [copy for copy, _keys in salvaged]
@@ -116,8 +120,8 @@ def _relate_all(search: CopySearch, scratch: ExitStack) -> list[DataCopy]:
     return [current.copy, *(copy for copy in copies if copy.relation is not Relation.FOREIGN)]
 
 
-def _record_discarded(search: CopySearch, current: Current | None) -> None:
-    """Add to the facts how many writes --force-new-cluster has cut from each log."""
+def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, int]:
+    """Count, by member, the writes that --force-new-cluster has cut from each log."""
     logs = [read.position for read in search.found]
     # That flag removes all other members. Without such a trace, a serving member's log is not worth its transfer.
     may_be_forced = search.has_leads or len(search.facts.members) == 1
@@ -127,7 +131,7 @@ def _record_discarded(search: CopySearch, current: Current | None) -> None:
     for log in logs:
         if count := count_discarded(log, logs):
             counts[log.name] = count
-    search.facts = replace(search.facts, discarded_writes=counts)
+    return counts
 
 
 def _unseen_after_restore(search: CopySearch, current: Current, copies: Sequence[DataCopy]) -> list[DataCopy]:

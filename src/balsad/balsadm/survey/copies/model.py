@@ -63,6 +63,7 @@ class DataCopy:
 
     # ---- the result of the comparison
     relation: Relation = Relation.CONTAINED
+    """Only a sign of a lost write changes the default: see screen.py. Most copies have none, and are not compared."""
     comparison: Comparison | None = None
     """The current data is `ours` in it. None if no comparison was needed, or if it has failed."""
     unknown: Unknown | None = None

@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import StoredFile
 from balsad.balsadm.survey.copies import reading
+from balsad.balsadm.survey.copies.host_files import accept_file
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.copies.screen import predates
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -41,7 +42,9 @@ def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitSt
             continue
         if place < _OPENED_MAX:
             with search.skipping(name):
-                search.add(CopyKind.SNAPSHOT, name, reading.of_packed(host, file, search.peers, scratch))
+                opened = reading.of_packed(host, file, search.peers, scratch)
+                if read := accept_file(search, CopyKind.SNAPSHOT, name, opened):
+                    search.add(read)
         elif current is None or current.needs_new_cluster or predates(_unopened(file), current):
             # It may have lost keys, so the operator must know that it was left out.
             search.skip(name, search.sources.output.text("copy.packed"))

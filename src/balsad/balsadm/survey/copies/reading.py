@@ -10,22 +10,16 @@ A *bump* is the amount by which a restore has raised the revision without any wr
 from __future__ import annotations
 
 import posixpath
-import re
 import zlib
-from collections import Counter
-from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from typing import Final
 
-from balsad.balsadm.base.journal import STAMP
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
-from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile, fetched
+from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
@@ -36,10 +30,6 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_directory_keys,
     salvage_member_keys,
 )
-
-_SNAPSHOTS_PER_DIRECTORY: Final = 2
-_NEWEST_MAX: Final = 4
-_MOVED_BY_REPAIR: Final = re.compile(rf"/(member|repair)\.(?=[\d-]+_){STAMP}(/|$)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,38 +144,6 @@ def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPositio
         peers=frozenset(url for member in position.members for url in member.peer_urls),
         cluster_id=f"{position.cluster_id:x}",
     )
-
-
-def is_from_repair(directory: StoredFile) -> bool:
-    """Whether balsadm has moved it aside, after the operator confirmed what that loses."""
-    return bool(_MOVED_BY_REPAIR.search(directory.path))
-
-
-def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
-    """Whether balsadm has installed the member's data. It writes the new data before it moves the old aside."""
-    return any(is_from_repair(old) and old.written_at >= origin.created_at for old in listing.moved)
-
-
-def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
-    """Select the snapshots to read: the newest, the last ones before the member's data, and the largest.
-
-    The newest are not enough, because a cron job also saves an emptied cluster.
-    """
-    earlier = [file for file in listing.snapshots if origin is not None and file.written_at <= origin.placed_at]
-    largest = sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
-    return list(dict.fromkeys([*_newest(listing.snapshots), *_newest(earlier), *largest]))
-
-
-def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:
-    """Take the first few files, from several directories. `files` begins with the newest."""
-    counts: Counter[str] = Counter()
-    selected = []
-    for file in files:
-        directory = posixpath.dirname(file.path)
-        counts[directory] += 1
-        if counts[directory] <= _SNAPSHOTS_PER_DIRECTORY:
-            selected.append(file)
-    return selected[:_NEWEST_MAX]
 
 
 def read_keys(read: ReadCopy) -> KeySet:

@@ -8,8 +8,7 @@ for them. A db file stores each write as a *row* of the bucket `key`, under its 
     has none, although it has reached and not compacted that revision       DIFFERENT
     has compacted it, or has not reached it                                 UNKNOWN
 
-A running member also shows a difference by a key that has outlived a sampled deletion, or whose present version cannot
-follow from a compacted put. Only a comparison of all keys shows what a difference means.
+served_writes.py asks a running member instead. Only a comparison of all keys shows what a difference means.
 """
 
 from __future__ import annotations
@@ -27,9 +26,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, combine
 from balsad.balsadm.survey.member_files.remote_db import read_db
-from balsad.client.client import Client
-from balsad.client.messages import KeyValue as ServedKey
-from balsad.errors import CompactedError
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
@@ -123,7 +119,7 @@ def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Samp
             return None
         if (last := _last_row_until(view, revision)) is None:
             return None
-        puts = {row: write for row, write in _read_writes(view, last).items() if not _is_deletion(write)}
+        puts = {row: write for row, write in _read_writes(view, last).items() if not is_deletion(write)}
         return Sample(puts).until(revision)
 
     return _read_existing(host, read, path) or Sample()
@@ -158,7 +154,7 @@ def _lacks_a_write(view: View, sample: Sample) -> bool:
     return False
 
 
-def _is_deletion(write: KeyValue) -> bool:
+def is_deletion(write: KeyValue) -> bool:
     return write.version == 0
 
 
@@ -176,12 +172,12 @@ def _decode_write(row: bytes, value: bytes) -> KeyValue:
         write = KeyValue.FromString(value)
     except DecodeError as error:
         raise ValueError(str(error)) from error
-    if _is_deletion(write):  # its row has only the key
+    if is_deletion(write):  # its row has only the key
         write.mod_revision = schema.decode_revision(row)[0]
     return write
 
 
-def _summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
+def summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
     """Combine the verdicts on the rows of a sample."""
     last = [match for row, match in matches.items() if sample.writes[row].mod_revision == sample.revision]
     match = combine(matches.values())
@@ -216,57 +212,8 @@ def look_up_in_db(sample: Sample, view: View) -> Sampled:
         must_have_row = compacted < write.mod_revision <= revision
         if value and _decode_write(row, value) == write:
             matches[row] = Match.SAME
-        elif (value or must_have_row) and not _is_deletion(write):
+        elif (value or must_have_row) and not is_deletion(write):
             matches[row] = Match.DIFFERENT
         else:
             matches[row] = Match.UNKNOWN
-    return _summarize(sample, matches)
-
-
-async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) -> Sampled:
-    """Look up a sample through the API of a member that has reached its revisions. Raises RequestError."""
-
-    async def get(key: bytes, revision: int = 0) -> ServedKey | None:
-        response = await client.kv.get(key, revision=revision, serializable=True, timeout=timeout_s)
-        return response.kvs[0] if response.kvs else None
-
-    matches = {}
-    surviving_count = 0  # of the compacted writes whose keys have existed ever since
-    for row, write in sample.writes.items():
-        try:
-            matches[row] = _match_at_its_revision(write, await get(write.key, write.mod_revision))
-        except CompactedError:
-            present = await get(write.key)
-            if present is None or present.create_revision > write.mod_revision:
-                matches[row] = Match.UNKNOWN  # the key may have been deleted since
-            else:
-                surviving_count += 1
-                matches[row] = _match_present_version(write, present)
-    sampled = _summarize(sample, matches)
-    return replace(
-        sampled,
-        lacks_every_key=sampled.match is Match.UNKNOWN and surviving_count == 0,
-        has_every_key=surviving_count == len(sample.writes),
-    )
-
-
-def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:
-    """Compare a write with the key that the member had at that revision."""
-    if _is_deletion(write):
-        has_outlived_it = served is not None and served.create_revision < write.mod_revision
-        return Match.DIFFERENT if has_outlived_it else Match.UNKNOWN
-    if served is None:
-        return Match.DIFFERENT
-    is_equal = (served.mod_revision, served.version, served.value) == (write.mod_revision, write.version, write.value)
-    return Match.SAME if is_equal else Match.DIFFERENT
-
-
-def _match_present_version(write: KeyValue, present: ServedKey) -> Match:
-    """Compare a compacted write with a key that has existed ever since."""
-    if _is_deletion(write) or present.mod_revision <= write.mod_revision:
-        return _match_at_its_revision(write, present)
-    # Each new version needs a revision.
-    new_versions = present.version - write.version
-    new_revisions = present.mod_revision - write.mod_revision
-    may_follow = present.create_revision == write.create_revision and 0 < new_versions <= new_revisions
-    return Match.UNKNOWN if may_follow else Match.DIFFERENT
+    return summarize(sample, matches)

@@ -26,7 +26,8 @@ from balsad.balsadm.survey.member_files.auth_and_leases import read_state
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
-from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_db, look_up_in_member, read_sample
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_db, read_sample
+from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import write_mark
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog

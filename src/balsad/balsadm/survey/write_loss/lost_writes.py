@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass
 from enum import StrEnum
 from typing import Any
 
-from balsad.balsadm.survey.member_files.positions import UNKNOWN_WRITE
+from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
 
 
 class LossKind(StrEnum):

@@ -1,0 +1,49 @@
+"""Decides from names, times and sizes which of a host's files are worth reading. Pure functions."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final
+
+from balsad.balsadm.base.journal import STAMP
+from balsad.balsadm.hosts.data_origin import DataOrigin
+from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
+
+_SNAPSHOTS_PER_DIRECTORY: Final = 2
+_NEWEST_MAX: Final = 4
+_MOVED_BY_REPAIR: Final = re.compile(rf"/(member|repair)\.(?=[\d-]+_){STAMP}(/|$)")
+
+
+def is_from_repair(directory: StoredFile) -> bool:
+    """Whether balsadm has moved it aside, after the operator confirmed what that loses."""
+    return bool(_MOVED_BY_REPAIR.search(directory.path))
+
+
+def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
+    """Whether balsadm has installed the member's data. It writes the new data before it moves the old aside."""
+    return any(is_from_repair(old) and old.written_at >= origin.created_at for old in listing.moved)
+
+
+def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
+    """Select the snapshots to read: the newest, the last ones before the member's data, and the largest.
+
+    The newest are not enough, because a cron job also saves an emptied cluster.
+    """
+    earlier = [file for file in listing.snapshots if origin is not None and file.written_at <= origin.placed_at]
+    largest = sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
+    return list(dict.fromkeys([*_newest(listing.snapshots), *_newest(earlier), *largest]))
+
+
+def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:
+    """Take the first few files, from several directories. `files` begins with the newest."""
+    counts: Counter[str] = Counter()
+    selected = []
+    for file in files:
+        directory = posixpath.dirname(file.path)
+        counts[directory] += 1
+        if counts[directory] <= _SNAPSHOTS_PER_DIRECTORY:
+            selected.append(file)
+    return selected[:_NEWEST_MAX]

@@ -1,0 +1,109 @@
+"""Finds and reads the old data directories and the snapshots on the hosts.
+
+    list_files -> select_files -> read_files
+
+The last step leaves out compressed snapshots, for which packed.py decides.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Final, NamedTuple
+
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.stored_copies import HostListing, SkipReason, StoredFile, list_copies
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.survey.copies import reading
+from balsad.balsadm.survey.copies.context import SearchContext
+from balsad.balsadm.survey.copies.file_selection import is_from_repair, worth_reading
+from balsad.balsadm.survey.copies.model import CopyKind
+from balsad.balsadm.survey.copies.reading import ReadCopy
+
+_DIRECTORIES_MAX: Final = 6
+"""For each member."""
+
+
+class FoundFile(NamedTuple):
+    kind: CopyKind
+    host: MemberHost
+    file: StoredFile
+
+
+def list_files(context: SearchContext, hosts: Sequence[MemberHost]) -> dict[str, HostListing]:
+    """List the candidate files, by member name. A host that cannot be read is skipped."""
+    results = on_all(hosts, lambda host: _list_host(context, host))
+    return {host.name: listing for host, listing in zip(hosts, results, strict=True) if listing is not None}
+
+
+def _list_host(context: SearchContext, host: MemberHost) -> HostListing | None:
+    """List one host, and report the places that could not be searched."""
+    text = context.sources.output.text
+    with context.skipping(host.place):
+        listing = list_copies(host)
+        context.origin_of(host)  # cached for `select_files`, which would ask one host after the other
+        for path, reason in listing.skipped:
+            context.skip(reading.name_of_path(host, path), text(f"copy.skipped-{reason}"))
+        if listing.has_backup_job and not context.has_backups:
+            context.skip(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
+        return listing
+    return None
+
+
+def hung_places(hosts: Sequence[MemberHost], listings: Mapping[str, HostListing]) -> list[str]:
+    """Name the directories whose listing has not ended in time."""
+    places = []
+    for host in hosts:
+        for path, reason in listings.get(host.name, HostListing()).skipped:
+            if reason is SkipReason.HUNG:
+                places.append(reading.name_of_path(host, path))
+    return places
+
+
+def select_files(
+    context: SearchContext, hosts: Sequence[MemberHost], listings: Mapping[str, HostListing], *, has_data: bool
+) -> list[FoundFile]:
+    """Choose the files to read. `has_data` says that the cluster has a quorum, or that a server's files have writes."""
+    in_use = {(host.ssh, f"{host.data_dir}/member") for host in hosts}
+    files: dict[tuple[str, str], FoundFile] = {}  # members that share a machine find the same files
+    for host in hosts:
+        listing = listings.get(host.name, HostListing())
+        old = [file for file in listing.directories if (host.ssh, file.path) not in in_use]
+        if has_data:  # the operator has confirmed the loss of what a repair has moved aside
+            old = [file for file in old if not is_from_repair(file)]
+        for file in old[:_DIRECTORIES_MAX]:
+            files[host.ssh, file.path] = FoundFile(CopyKind.DIRECTORY, host, file)
+        if len(old) > _DIRECTORIES_MAX:
+            context.skip(host.place, context.sources.output.text("copy.skipped-too-many"))
+        for file in worth_reading(listing, context.origin_of(host)):
+            files[host.ssh, file.path] = FoundFile(CopyKind.SNAPSHOT, host, file)
+    return list(files.values())
+
+
+def read_files(context: SearchContext, files: Sequence[FoundFile], peers: set[str]) -> list[ReadCopy]:
+    """Read the uncompressed files, one at a time on each machine. Those that list none of `peers` are foreign."""
+    by_machine: dict[str, list[FoundFile]] = {}
+    for found in files:
+        if not found.file.is_packed:
+            by_machine.setdefault(found.host.ssh, []).append(found)
+
+    def read_machine(own_files: Sequence[FoundFile]) -> list[ReadCopy]:
+        copies = []
+        for kind, host, file in own_files:
+            name = reading.name_of_path(host, file.path)
+            with context.skipping(name):
+                if read := accept_file(context, kind, name, reading.of_file(kind, host, file, peers)):
+                    copies.append(read)
+        return copies
+
+    return [read for copies in on_all(list(by_machine.values()), read_machine) for read in copies]
+
+
+def accept_file(context: SearchContext, kind: CopyKind, name: str, read: ReadCopy | None) -> ReadCopy | None:
+    """Return a file that counts as a copy: it is not empty, and not of another cluster, for which `read` is None."""
+    if read is None:
+        if kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
+            context.skip(name, context.sources.output.text("copy.foreign"))
+        return None
+    if not context.case.can_serve:  # it may become the source of a new cluster
+        read = context.with_log(read)
+    return read if read.has_writes or read.has_unread_log else None

@@ -1,0 +1,64 @@
+"""Reads the data directories of the members in the member list, as copies."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.survey.copies import reading
+from balsad.balsadm.survey.copies.context import SearchContext
+from balsad.balsadm.survey.copies.model import CopyKind
+from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import DataState
+from balsad.balsadm.survey.table.case import INTACT, names_of
+from balsad.balsadm.survey.table.member_condition import Condition
+
+
+def read_members(context: SearchContext, members: Sequence[MemberFacts]) -> list[ReadCopy]:
+    """Read the files of these members, all at the same time."""
+    results = on_all(members, lambda member: _read_member(context, member))
+    return [read for read in results if read is not None]
+
+
+def _read_member(context: SearchContext, member: MemberFacts) -> ReadCopy | None:
+    """Read one member's files. None if it has none, or was skipped."""
+    host = context.installations[member.name].host
+    with context.skipping(member.name):
+        position = member.host.position or read_positions([host])[0]
+        if not position.fingerprint:  # it has no files
+            return None
+        read = reading.of_server(CopyKind.MEMBER, host, position)
+        copy = replace(
+            read.copy,
+            name=member.name,
+            revision=max(read.copy.revision, member.revision),
+            is_running=member.host.is_running,
+            is_damaged=member.host.data is DataState.DAMAGED,
+        )
+        # The list has no name for a member that it has never seen start. Use that of its settings, if it is free.
+        name = member.host.installed_name or host.name
+        if member.health is Health.UNSTARTED and name not in names_of(context.facts.members):
+            copy = replace(copy, name=name, peer_url=member.peer_urls[0])
+        return replace(read, copy=copy)
+    return None
+
+
+def competing_members(context: SearchContext) -> list[MemberFacts]:
+    """List the members that may compete with the current data, and whose files the survey has not read."""
+    names = {rival.name for rival in context.facts.rivals if not rival.is_member}
+    if not context.facts.has_quorum:
+        names.update(names_of(context.case.having(*INTACT)))
+    names.intersection_update(context.hosts)
+    return [member for member in context.facts.members if member.name in names and member.host.position is None]
+
+
+def report_other_data_dirs(context: SearchContext) -> None:
+    """Name each serving member whose next start would use other data."""
+    for member in context.case.having(Condition.SERVING):
+        problem = context.installations[member.name].problem if member.name in context.installations else None
+        if problem is not None and problem.id == "data-dir-differs":
+            context.skip(member.name, member.host.reason)

@@ -1,0 +1,96 @@
+"""Reads the server behind a *lead*: an address that settings or files still name, but that the member list lacks.
+
+the server at that address is                   it could rejoin    its data is
+a member that is listed at a wrong peer URL     yes                that member's, and not read here
+a member that has moved                         no                 that member's, and not read here
+of another cluster                              no                 skipped
+a former member whose name was taken over       no                 a DIRECTORY
+any other former member                         yes                UNLISTED
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.survey.copies import reading
+from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
+from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
+from balsad.balsadm.survey.copies.model import CopyKind
+from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_search.rivals import with_rivals
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.table.case import names_of
+
+
+class LeadResult(NamedTuple):
+    server: Installation | None = None
+    """Set if it could rejoin."""
+    data: ReadCopy | None = None
+
+
+def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> LeadResult:
+    """Apply the table above. `peers` are this cluster's peer addresses. A host that cannot be read is skipped."""
+    host = lead.host
+    label = f"{host.name} ({host.place})"
+    with context.skipping(label):
+        if isinstance(lead.problem, HostUnreachable):
+            raise lead.problem
+        if not has_readable_files(lead):
+            return LeadResult()
+        if any(set(member.client_urls) & set(host.client_urls) for member in context.facts.members):
+            return LeadResult(server=lead)  # a member, which a restore by hand has listed at a wrong peer URL
+        if any((own.ssh, own.data_dir) == (host.ssh, host.data_dir) for own in context.hosts.values()):
+            return LeadResult()  # the old address of a member
+
+        (position,) = read_positions([host])
+        if _is_of_this_cluster(context.facts, peers, lead, position):
+            return _read_former_member(context.facts, lead, position)
+        if position.has_writes:
+            context.skip(label, context.sources.output.text("copy.foreign"))
+    return LeadResult()
+
+
+def _read_former_member(facts: Facts, lead: Installation, position: DataPosition) -> LeadResult:
+    """Sample the data of a former member. Raises Problem."""
+    host = lead.host
+    read = reading.of_server(CopyKind.UNLISTED, host, position)
+    if host.name in names_of(facts.members):
+        # A new member has taken over its name. It cannot rejoin, and only its path can select its data.
+        copy = replace(read.copy, kind=CopyKind.DIRECTORY, name=reading.name_of_path(host, read.copy.path))
+        return LeadResult(data=replace(read, copy=copy))
+    copy = replace(read.copy, peer_url=host.peer_urls[0], is_running=lead.running is not None)
+    return LeadResult(server=lead, data=replace(read, copy=copy))
+
+
+def _is_of_this_cluster(facts: Facts, peers: set[str], lead: Installation, position: DataPosition) -> bool:
+    """Whether a server names one of our peers, or has our cluster ID. Its address may have been reused."""
+    if peers & peer_addresses([*position.members, *initial_members(lead)]):
+        return True
+    if not position.has_log:
+        return False
+    # Two members that were forced apart list none of each other's peers, but keep the cluster ID.
+    for member in facts.members:
+        stored = member.host.position
+        if member.cluster_id == f"{position.cluster_id:x}" or (stored and stored.cluster_id == position.cluster_id):
+            return True
+    return False
+
+
+def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Facts:
+    """Return the facts with the servers that could rejoin. A running one is asked whether it has another history."""
+    installed = []
+    for server in servers:
+        endpoints = () if server.running is None else tuple(server.running.endpoints)
+        installed.append(KnownMember(name=server.name, peer_urls=server.host.peer_urls, client_urls=endpoints))
+    facts = replace(context.facts, installed=tuple(installed))
+
+    running = [member.client_urls[0] for member in installed if member.client_urls]
+    if running and facts.responding:
+        return with_rivals(facts, context.session, asks_former=True, related=running)
+    return facts

@@ -1,0 +1,125 @@
+"""Builds a `DataPosition` from an open db file and a log on this machine.
+
+The db file lags behind the log. For example, it has applied entry 60 and is at revision 50, and the log also has two
+puts at 61 and 62. Then `db_revision` is 50, and `revision` is 52. Damage is no error: it becomes a reason.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, StoredState, read_state
+from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_files.log_summary import LogSummary
+from balsad.balsadm.survey.member_files.member_list import StoredMembers, stored_members
+from balsad.balsadm.survey.member_files.remote_db import plausible_revision
+from balsad.server.env import Disk
+from balsad.server.env.real import real_env
+from balsad.server.offline.db_file import compacted_revision, open_view
+from balsad.server.offline.errors import OpsError
+from balsad.server.raft.messages import EntryType
+from balsad.server.storage import DataDir, StorageError
+from balsad.server.storage.bolt import View
+
+
+def read_copy(name: str, data_dir: str) -> DataPosition:
+    """The position of a data dir on this machine."""
+    place = DataDir(data_dir)
+    try:
+        with open_view(place.db) as view:
+            db = read_db_state(view)
+    except (OpsError, ValueError, LookupError, TypeError) as error:
+        db = DbState(reason=str(error))
+    return read_local_log(real_env().disk, name, place.wal, db)
+
+
+def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
+    """What a log shows without its db file."""
+    return read_local_log(disk, name, wal_dir, DbState())
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DbState:
+    """What a db file shows without its log. The default is for a missing file."""
+
+    revision: int = 0
+    compacted: int = 0
+    stored: StoredMembers = field(default_factory=StoredMembers)
+    state: StoredState = field(default_factory=StoredState)
+    reason: str = ""
+
+    def position(self, name: str) -> DataPosition:
+        """Return the position that the db file has alone."""
+        return DataPosition(
+            name=name,
+            db_revision=self.revision,
+            db_reason=self.reason,
+            db_index=self.stored.index,
+            revision=self.revision,
+            state=self.state.mark(),
+            compacted=self.compacted,
+            members=self.stored.members,
+            removed=self.stored.removed,
+        )
+
+
+def read_db_state(view: View) -> DbState:
+    """Read a few pages of a db file. A truncated one is read as far as possible, and gets a reason."""
+    revision = max(1, plausible_revision(view))
+    size, needed = len(view.mapping), view.high_water * view.page_size
+    reason = f"{view.path} is truncated: it has {size} of {needed} bytes" if size < needed else ""
+    return DbState(
+        revision=revision,
+        compacted=compacted_revision(view),
+        stored=stored_members(view),
+        state=read_state(view),
+        reason=reason,
+    )
+
+
+def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosition:
+    """Read a log on this machine, and combine it with the state of its db file."""
+    was_always_alone = len(db.stored.members) == 1 and not db.stored.removed
+    try:
+        log = LogSummary(disk, wal_dir, was_always_alone=was_always_alone)
+    except StorageError as error:
+        return replace(db.position(name), reason=str(error))
+    last = log.entries[-1] if log.entries else log.start
+    position = replace(
+        db.position(name),
+        cluster_id=log.cluster_id,
+        member_id=log.member_id,
+        term=last.term,
+        index=last.index,
+        begins=log.start.index,
+        commit=log.commit,
+        terms=log.term_starts(),
+        changed=max((entry.index for entry in log.entries if entry.type != EntryType.NORMAL), default=0),
+        writes=tuple(log.writes),
+        has_v2_writes=log.has_v2_writes,
+        checksums=log.checksums,
+        discarded=log.discarded,
+    )
+    return _with_unapplied_entries(position, db, log)
+
+
+def _with_unapplied_entries(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:
+    """Advance the revision, the leases and the member list by the entries that the db file lacks."""
+    unapplied = [log.writes[index] for index in position.unapplied_indexes]
+    # An older db file may have been copied here, or the leader's snapshot may not be installed yet.
+    skipped_count = max(0, position.begins - position.db_index)
+    if position.has_db:
+        new_revisions = skipped_count + sum(write.may_change_keys for write in unapplied)
+        position = replace(position, revision=position.db_revision + new_revisions)
+
+    state = StateMark()  # unknown, because the skipped entries may have changed it
+    if not skipped_count:
+        leases = [(write.lease_id, write.is_grant) for write in unapplied if write.lease_id is not None]
+        state = db.state.mark(leases, has_pending_auth=any(write.changes_auth for write in unapplied))
+    position = replace(position, state=state)
+
+    # Without a db file, only a log that begins with the first entry has all members.
+    if position.has_db or position.begins == 0:
+        members, removed = log.members_after(position.db_index, position.members, position.removed)
+        position = replace(position, members=members, removed=removed)
+    return position

@@ -1,0 +1,55 @@
+"""Reads the member list that a db file stores."""
+
+from __future__ import annotations
+
+import json
+import struct
+from contextlib import suppress
+from dataclasses import dataclass
+
+from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
+from balsad.server.offline.db_file import open_view
+from balsad.server.offline.db_store import FileBuckets
+from balsad.server.offline.errors import OpsError
+from balsad.server.raft.messages import ConfState
+from balsad.server.storage import DataDir, schema
+from balsad.server.storage.bolt import View
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StoredMembers:
+    """The member list in a db file."""
+
+    index: int = 0
+    members: tuple[KnownMember, ...] = ()
+    zombies: tuple[KnownMember, ...] = ()
+    """Listed members that were removed, or that raft's configuration lacks."""
+    removed: frozenset[str] = frozenset()
+
+
+def stored_members(view: View) -> StoredMembers:
+    """Read the member list of a db file. Raises StorageError, ValueError, KeyError, TypeError."""
+    buckets = FileBuckets("", view)
+    rows = (member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None))
+    listed = sorted((member for member in rows if member.peer_urls), key=lambda member: member.name)
+    removed = frozenset(key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None))
+    stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
+    state = ConfState() if stored is None else schema.decode_conf_state(stored)
+    in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
+    # Without a stored configuration, or with that of the cluster before a restore, every member would be a zombie.
+    is_comparable = any(member.id in in_raft for member in listed)
+    zombies = [member for member in listed if member.id in removed or (is_comparable and member.id not in in_raft)]
+    return StoredMembers(
+        index=schema.read_consistent_index(buckets)[0],
+        members=tuple(member for member in listed if member not in zombies),
+        zombies=tuple(zombies),
+        removed=removed,
+    )
+
+
+def read_stored_members(data_dir: str) -> tuple[KnownMember, ...]:
+    """The member list in a data dir on this machine; empty if its db file cannot be read. Its member may be running."""
+    failures = (OpsError, OSError, ValueError, LookupError, TypeError, struct.error)
+    with suppress(*failures), open_view(DataDir(data_dir).db) as view:
+        return stored_members(view).members
+    return ()
