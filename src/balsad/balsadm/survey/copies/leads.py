@@ -6,16 +6,18 @@ A lead is a name and a peer URL from a member's `initial-cluster` or raft snapsh
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import InstalledMember
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.readings.cluster import Facts, address
+
+if TYPE_CHECKING:
+    from balsad.balsadm.survey.copies.context import SearchContext
 
 _LEADS_MAX: Final = 12
 
@@ -38,20 +40,32 @@ def former_members(listing: HostListing) -> list[KnownMember]:
     return [KnownMember(name=name, peer_urls=(url,)) for name, url in listing.former_peers]
 
 
-def follow_leads(session: ClusterSession, facts: Facts, leads: Iterable[KnownMember]) -> list[Installation]:
-    """Inspect the host of each lead at whose address no member is listed."""
+def select_leads(facts: Facts, leads: Iterable[KnownMember]) -> tuple[list[KnownMember], list[KnownMember]]:
+    """Keep one lead per address at which no member is listed. Returns those to follow, and those over the limit."""
     listed = {address(url) for member in facts.members for url in member.peer_urls}
     unlisted: dict[str, KnownMember] = {}
     for lead in leads:
         if lead.name and lead.peer_urls and listed.isdisjoint(map(address, lead.peer_urls)):
             unlisted.setdefault(address(lead.peer_urls[0]), lead)
+    # A removed member on this machine is known to exist, so it comes first.
+    local = set() if facts.removed_here is None else peer_addresses([facts.removed_here])
+    ordered = sorted(unlisted.values(), key=lambda lead: address(lead.peer_urls[0]) not in local)
+    return ordered[:_LEADS_MAX], ordered[_LEADS_MAX:]
+
+
+def follow_leads(context: SearchContext, leads: Iterable[KnownMember]) -> list[Installation]:
+    """Inspect the hosts of the selected leads, and report the others as skipped."""
+    session, facts = context.session, context.facts
+    selected, excess = select_leads(facts, leads)
+    for lead in excess:
+        context.skip(f"{lead.name} ({address(lead.peer_urls[0])})", context.sources.output.text("copy.too-many-leads"))
 
     def inspect(lead: KnownMember) -> Installation:
         # If a listed member has taken over the name, the cluster file describes its host, and not the lead's.
         is_reused = any(member.name == lead.name for member in facts.members)
         return inspect_installation(lead, session.connection.host_settings("" if is_reused else lead.name))
 
-    return on_all(list(unlisted.values())[:_LEADS_MAX], inspect)
+    return on_all(selected, inspect)
 
 
 def peer_addresses(members: Sequence[KnownMember]) -> set[str]:

@@ -61,7 +61,7 @@ class CopySearch(SearchContext):
         listings = list_files(self, listed_hosts)
 
         # 2. The servers that their settings and files name.
-        leads = follow_leads(self.session, self.facts, _collect_leads(self, self.found, listings))
+        leads = follow_leads(self, _collect_leads(self, self.found, listings))
         results = on_all(leads, lambda lead: read_lead(self, lead, listed_peers))
         servers = [result.server for result in results if result.server is not None]
         self.found += [result.data for result in results if result.data is not None and result.data.has_writes]

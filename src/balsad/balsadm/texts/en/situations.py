@@ -94,6 +94,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.skipped-irregular": "it is a link, a named pipe or a device, and is not opened",
     "copy.skipped-damaged": "it is damaged, encrypted or not a snapshot of etcd",
     "copy.skipped-name": "a name has control characters or is not UTF-8; rename it to have it compared",
+    "copy.too-many-leads": "there are too many former members to examine them all",
     "copy.skipped-too-many": "it has too many files to examine them all",
     "copy.backup": "backup in {path}",
     "copy.unlisted": "former member",

@@ -94,6 +94,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.skipped-irregular": "它是链接、命名管道或设备，不会被打开",
     "copy.skipped-damaged": "它已损坏、已加密或不是 etcd 的快照",
     "copy.skipped-name": "名称含有控制字符或不是 UTF-8；重命名后才会比较",
+    "copy.too-many-leads": "以前的成员过多，未能全部检查",
     "copy.skipped-too-many": "文件过多，未能全部检查",
     "copy.backup": "{path} 中的备份",
     "copy.unlisted": "原成员",
