@@ -26,7 +26,7 @@ from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
-from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.copy_order import has_old_data
 from balsad.balsadm.survey.table.member_condition import Condition
@@ -75,11 +75,19 @@ def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, 
             revision=member.revision,
             is_member=True,
         )
-        copy = Comparer(search, current).compare_rival(rival)
-        if copy.comparison is not None and copy.comparison.theirs.own:
-            others = (other for other in facts.copies if other.name != copy.name)
-            facts = replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
+        facts = with_compared_member(facts, rival, Comparer(search, current).compare_rival(rival))
     return facts
+
+
+def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
+    """Record that a divergent member has keys of its own, or that this is unknown."""
+    if copy.unknown is not None:  # the plan that replaces it tries the comparison again
+        unread = Unread(source="copies", about=copy.name, reason=copy.unknown.reason, is_fault=False)
+        return replace(facts, unread=(*facts.unread, unread))
+    if copy.comparison is None or not copy.comparison.theirs.own:
+        return facts
+    others = (other for other in facts.copies if other.name != copy.name)
+    return replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
 
 
 def _is_usual_outage(search: CopySearch) -> bool:
