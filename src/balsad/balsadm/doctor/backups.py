@@ -90,7 +90,7 @@ def _is_worth_reporting(finding: Finding, health: BackupHealth, facts: Facts) ->
 
     if finding.id != "data-lost":
         return True
-    if facts.are_copies_read:
+    if facts.are_copies_read and not facts.has_skipped_backups:
         # OVERTAKEN: the cluster has passed the backups' revision, and the loss is inferred from a few events.
         # The survey has examined the same backups by their keys, and reports such a loss as `data-elsewhere`.
         return finding.facts.get("state") != OVERTAKEN

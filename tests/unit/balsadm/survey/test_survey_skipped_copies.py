@@ -5,6 +5,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.copies.comparison import with_compared_member
 from balsad.balsadm.survey.copies.leads import select_leads
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.readings.cluster import Unread
 from tests.kit.balsadm.surveys import RIVAL, survey
 
 
@@ -22,3 +23,11 @@ def test_a_failed_comparison_of_a_divergent_member_is_reported():
     facts = with_compared_member(survey("up", "up", "up"), RIVAL, copy)
 
     assert [(unread.about, unread.reason) for unread in facts.unread] == [("m2", "timed out")]
+
+
+def test_a_failed_listing_of_the_backups_differs_from_a_skipped_file():
+    def skipping(name):
+        return survey("up", unread=(Unread(source="copies", about=name, reason="timed out", is_fault=False),))
+
+    assert skipping("latest").has_skipped_backups
+    assert not skipping("/saved.db").has_skipped_backups

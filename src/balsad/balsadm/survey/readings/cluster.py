@@ -377,6 +377,11 @@ class Facts:
         return {key_hash.member: divergence for key_hash in hashes if key_hash.hash != reference.hash}
 
     @property
+    def has_skipped_backups(self) -> bool:
+        """Whether the search for copies has failed to read the backups, which it calls `latest`."""
+        return any((unread.source, unread.about) == ("copies", "latest") for unread in self.unread)
+
+    @property
     def divergent_members(self) -> list[MemberFacts]:
         return [member for member in self.members if member.name in self.divergent]
 
