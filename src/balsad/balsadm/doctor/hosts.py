@@ -1,4 +1,11 @@
-"""Finds what would block a repair on the members' hosts, with the checks that the repairs themselves use."""
+"""Finds what would block a repair on the members' hosts, with the checks that the repairs themselves use.
+
+Each host has one of three results:
+
+    Finding   a repair would be refused there
+    Unread    it could not be checked, for a lack of access
+    None      it passes, balsadm would not repair it, or its member's own finding names the fault
+"""
 
 from __future__ import annotations
 
@@ -55,14 +62,14 @@ def _check_host(
     if not is_expected and _is_experiment(installation):
         return None
 
-    if member.host.access is not HostAccess.EXAMINED:
-        if not member.responds:
-            return None  # the member's own finding says it
-        needs_ssh = bool(installation.host.ssh) and not installation.host.pod
-        is_managed_from_here = is_expected or bool(facts.recorded_id)  # the cluster file has its ID
-        if needs_ssh and not is_managed_from_here:
-            reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
-            return Unread(source="hosts", about=member.name, reason=reason)
+    is_examined = member.host.access is HostAccess.EXAMINED
+    if not is_examined and not member.responds:
+        return None  # the member's own finding says it
+    needs_ssh = bool(installation.host.ssh) and not installation.host.pod
+    is_managed_from_here = is_expected or bool(facts.recorded_id)  # the cluster file has its ID
+    if not is_examined and needs_ssh and not is_managed_from_here:
+        reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
+        return Unread(source="hosts", about=member.name, reason=reason)
     if member.host.obstacle is not None:
         return None  # the member's own finding names the obstacle
 

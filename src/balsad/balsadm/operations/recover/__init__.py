@@ -3,6 +3,7 @@
 Replacing one member
     member_selection, member_planner   select the member, and check its host
     member_plan, replace_member        the plan and the goal; the steps
+    member_exchange                    the changes to the member list
 
 Creating a new cluster
     rebuild, rebuild_layout            the planner: its source; its members and hosts
@@ -15,9 +16,10 @@ Creating a new cluster
     source_conversion                  makes the members' data, with new_data and v2_data
     succession                         its first revision, and its timeline in the backups
     new_cluster, kept_source           the steps; what they tell the data gate about the source
+    survivor_copy                      whether the copy of the source is still current
     rebuild_resumption                 the steps to repeat after an interruption
     cluster_startup                    waits for the new members
-    rebuild_goal                       compares the result with the source
+    rebuild_goal, rebuild_outcome      compare the result with the source, and report it
 
 Other repairs
     free_space, defrag_space           compact and defragment a full database; the disk space for that

@@ -12,7 +12,6 @@ data moves in the meantime, so each answer depends on the `_Stage`:
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 from enum import Enum, auto
@@ -25,10 +24,10 @@ from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.new_data import NEW_DB
+from balsad.balsadm.operations.recover.survivor_copy import copied_log, is_db_current, planned_first
 from balsad.balsadm.operations.recover.survivors import COPY, choose
 from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, supports_v2
-from balsad.balsadm.survey.member_files.histories import has_same_history
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy, read_positions
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file, look_up_on_host
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_snapshot, with_samples
@@ -76,7 +75,9 @@ class KeptSource:
         if self._stage is _Stage.ON_HOST:
             return self._describe_on_host(hosts, positions)
         db = DataDir(self._journal.path(COPY)).db
-        return with_samples(KeptLog(self._copied_log()), hosts, positions, lambda sample: look_up_in_file(sample, db))
+        return with_samples(
+            KeptLog(copied_log(self._plan, self._journal)), hosts, positions, lambda sample: look_up_in_file(sample, db)
+        )
 
     def _describe_on_host(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         plan, source = self._plan, self._expected_source(positions)
@@ -96,7 +97,7 @@ class KeptSource:
         plan = self._plan
         # Once PLACE has begun, the survivor's host may already have the new cluster's data.
         source_has_old_data = plan.is_from_survivor and RebuildStep.PLACE not in self._journal.begun
-        if source_has_old_data and not self.is_db_current():
+        if source_has_old_data and not is_db_current(plan, self._journal):
             return read_source_keys(self._cluster, plan.host_of(plan.source))
         # The new db has a raised revision, which would make it seem ahead of every member.
         return replace(read_file_keys(self._journal.path(NEW_DB)), revision=plan.mark.revision)
@@ -110,10 +111,10 @@ class KeptSource:
             return self._v2.losses(hosts, positions, read_kept(self._journal.directory), log=None)
 
         if stage is _Stage.MADE:
-            source, kept = self._copied_log(), read_kept(self._journal.directory)
+            source, kept = copied_log(self._plan, self._journal), read_kept(self._journal.directory)
             is_whole_tree = plan.keeps_v2
         elif stage is _Stage.COPIED:
-            source, kept = self._copied_log(), read_v2(self._journal.path(COPY))
+            source, kept = copied_log(self._plan, self._journal), read_v2(self._journal.path(COPY))
             is_whole_tree = kept.is_complete
         else:
             source = self._expected_source(positions)
@@ -122,42 +123,9 @@ class KeptSource:
         # If all v2 keys of the source are kept, the members whose logs are behind its own need no comparison.
         return self._v2.losses(hosts, positions, kept, log=source if is_whole_tree else None)
 
-    def is_db_current(self) -> bool:
-        """Whether the new db exists, and has everything that the surviving member has now."""
-        plan = self._plan
-        if not plan.has_new_db or not os.path.exists(self._journal.path(NEW_DB)):
-            return False
-        (log,) = read_positions([plan.host_of(plan.source)])
-        copy = self._copied_log()
-        if copy.end != plan.applied_log:
-            return False  # the db was made from an earlier copy
-        if not log.has_log or log.end != copy.end:
-            return False  # the member has run since the copy, or its log can no longer rule that out
-        # Equal ends do not prove equal data: the log or the db file may have been replaced.
-        return has_same_history(copy, log) and log.db_revision <= copy.revision
-
-    def newer_logs(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
-        """Return the logs on these hosts that could be the source, and have writes that the copy lacks.
-
-        A member without a readable log cannot be the source. If its db file is ahead, the data gate states that loss.
-        """
-        if self._plan.is_fixed:  # the operator has named the source with --from
-            hosts = [host for host in hosts if host.name == self._plan.source]
-        copy = self._copied_log()
-        logs = read_positions(hosts, or_ask=self._cluster)
-        return [log for log in logs if log.cluster_id == copy.cluster_id and KeptLog(copy).lacks(log)]
-
     def _expected_source(self, positions: Sequence[DataPosition]) -> DataPosition:
         """Return the log that FETCH would take if all members stopped now."""
         plan = self._plan
         if plan.is_fixed:
             return choose(positions, wanted=plan.source)
         return choose(planned_first(positions, plan.source), cluster_id=plan.cluster_id)
-
-    def _copied_log(self) -> DataPosition:
-        return read_copy(self._plan.source, self._journal.path(COPY))
-
-
-def planned_first(logs: Sequence[DataPosition], source: str) -> list[DataPosition]:
-    """Order logs so that the planned source wins a tie. Only its data has been verified."""
-    return sorted(logs, key=lambda log: log.name != source)

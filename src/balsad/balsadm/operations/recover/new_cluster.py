@@ -17,9 +17,8 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
-from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -37,19 +36,20 @@ from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
-from balsad.balsadm.operations.recover.kept_source import KeptSource, planned_first
+from balsad.balsadm.operations.recover.kept_source import KeptSource
 from balsad.balsadm.operations.recover.new_data import (
     NEW_DB,
 )
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.operations.recover.rebuild_outcome import describe_outcome
 from balsad.balsadm.operations.recover.rebuild_resumption import command_to_start_over, steps_to_repeat
 from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.succession import start_timeline
+from balsad.balsadm.operations.recover.survivor_copy import is_db_current, planned_first
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, is_damage, survey
 from balsad.balsadm.operations.recover.v2_data import (
     KEPT_V2,
 )
-from balsad.balsadm.texts import Note
 
 SALVAGED: Final = "salvaged.db"
 
@@ -129,32 +129,8 @@ class NewCluster(Operation[ClusterPlan]):
         return steps
 
     def outcome(self) -> Outcome:
-        plan = self.plan
-        result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": plan.new_cluster_id}
-        sentences, findings = [], []
-        if plan.tail is not None:
-            result |= {"source": plan.source, "tail": plan.tail}
-            sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
-        if plan.has_v2_keys and plan.is_from_survivor:
-            copy = {"path": self.journal.path(COPY)}
-            findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
-        if plan.was_corrupt:
-            findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
-        is_full = not self.cluster.accepts_writes()
-        if is_full:
-            findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
-        misconfigured = plan.relocation.misconfigured([work.host for work in self._joining])
-        findings += misconfigured
-        text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
-        name = self.runtime.session.connection.label
-        places = {"name": name, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
-        return Outcome(
-            result=result,
-            sentences=(*sentences, Note(text_id, places)),
-            findings=tuple(findings),
-            cluster_id=plan.new_cluster_id or plan.made_id,
-            known=(*plan.known, *plan.relocation.former),
-        )
+        joined, name = [work.host for work in self._joining], self.runtime.session.connection.label
+        return describe_outcome(self.plan, self.journal, self.cluster, joined, name)
 
     # ---- the steps
 
@@ -183,7 +159,7 @@ class NewCluster(Operation[ClusterPlan]):
             # Raises if the planned source has become unreadable: another log may lack acknowledged writes.
             choose(logs, wanted=plan.source)
             source = choose(planned_first(logs, plan.source), cluster_id=plan.cluster_id).name
-        if source == plan.source and self._source.is_db_current():
+        if source == plan.source and is_db_current(plan, self.journal):
             return plan
 
         self.journal.discard(NEW_DB, SNAPSHOT, *map(archive_name, plan.members))

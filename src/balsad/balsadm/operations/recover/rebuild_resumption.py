@@ -22,7 +22,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, StepState
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.recover.kept_source import KeptSource
+from balsad.balsadm.operations.recover.survivor_copy import newer_logs
 from balsad.balsadm.operations.recover.survivors import choose
 from balsad.balsadm.survey.member_files.positions import DataPosition
 
@@ -40,7 +40,7 @@ def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
         return ()
 
     with_old_data = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
-    newer = KeptSource(operation).newer_logs(with_old_data) if RebuildStep.FETCH in done else []
+    newer = newer_logs(plan, operation.journal, operation.cluster, with_old_data) if RebuildStep.FETCH in done else []
     if len(with_old_data) < len(plan.hosts):
         _require_unused(operation, with_old_data, newer)
         return ()

@@ -31,12 +31,12 @@ from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.recover.member_exchange import add_replacement, remove_old_member
 from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
-from balsad.client.messages import Member
-from balsad.errors import MemberNotFoundError, MemberNotLearnerError
+from balsad.errors import MemberNotLearnerError
 
 BACKUP: Final = "before.db"
 _NO_MEMBER: Final = 0
@@ -170,40 +170,9 @@ class ReplaceMember(Operation[MemberPlan]):
         if was_in_use and (leader := self.cluster.leader().status) is not None:
             self._host.require_space(leader.dbSize)
 
-    def _members(self) -> list[Member]:
-        cluster = self.cluster
-        return list(cluster.run(cluster.client.cluster.members(timeout=cluster.timeout_s)).members)
-
-    def _find_replacement(self) -> Member | None:
-        """Return the member that is listed at the old one's peer URL with another ID."""
-        for member in self._members():
-            if self.plan.old_id != member.ID and set(self.plan.peer_urls) & set(member.peerURLs):
-                return member
-        return None
-
     def _exchange(self) -> MemberPlan:
-        """Remove the old member and add the new one.
-
-        Either may time out and still be applied, so the result is looked up.
-        """
-        cluster, api = self.cluster, self.cluster.client.cluster
-
-        def remove() -> bool | None:
-            if any(self.plan.old_id == member.ID for member in self._members()):
-                with suppress(MemberNotFoundError):
-                    cluster.run(api.remove(self.plan.old_id, timeout=cluster.timeout_s))
-            return True
-
-        def add() -> int | None:
-            # Refused until the others have been connected for five seconds.
-            if (added := self._find_replacement()) is None:
-                plan = self.plan
-                cluster.run(api.add(plan.peer_urls, is_learner=plan.is_learner, timeout=cluster.timeout_s))
-                added = self._find_replacement()
-            return added.ID if added else None
-
-        cluster.until("member remove", remove)
-        return replace(self.plan, new_id=cluster.until("member add", add))
+        remove_old_member(self.cluster, self.plan)
+        return replace(self.plan, new_id=add_replacement(self.cluster, self.plan))
 
     def _make_data(self) -> MemberPlan:
         """Write the archive of an empty data dir with the new member's ID."""
