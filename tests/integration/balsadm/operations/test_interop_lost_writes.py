@@ -22,11 +22,13 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.operations.recover import rebuild_goal
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.client.sync import Client
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
+from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated
 from tests.kit.processes.servers import newest
@@ -473,3 +475,22 @@ def test_cleaning_during_an_interrupted_restore_removes_only_the_data_of_earlier
     assert len(before) == 3
     run("recover resume")  # it starts the member, which has stopped since it got its data
     assert value_at(single[0], "ready") == "m1"
+
+
+def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, monkeypatch):
+    def fail(*_):
+        raise OSError("No space left on device")
+
+    odd = next(host for host in cluster.hosts if host is not cluster.leader())
+    cluster.put("load/key", "honest", odd)
+    for number in range(40):  # the newest writes agree
+        cluster.put("heartbeat", str(number), odd)
+    odd.stop()
+    tamper(odd.data_dir)
+    odd.start()
+    cluster.wait()
+    monkeypatch.setattr(displaced_keys, "read_live_keys", fail)
+
+    plan = run(f"recover member {odd.name} --dry-run")["result"]
+
+    assert plan["lost_writes"]["uncompared"] == [odd.name]

@@ -93,6 +93,8 @@ class DataGate:
         self._was_serving = False
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
+        self._unread_divergent: list[str] = []
+        """The members whose keys the plan could not read, although the cluster's hashes differ."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())
@@ -206,7 +208,7 @@ class DataGate:
         serving = [] if are_stopped else self._serving(hosts, positions)
         keys = self._announced.keys
         if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
-            keys = compare_displaced(
+            keys, self._unread_divergent = compare_displaced(
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
             keys += tuple(loss for loss in self._announced.keys if loss.members[0] not in names)
@@ -231,7 +233,7 @@ class DataGate:
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
             damaged=tuple(position.name for position in unread if position.fingerprint),
-            uncompared=tuple(uncompared),
+            uncompared=tuple(dict.fromkeys([*uncompared, *self._unread_divergent])),
             keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),

@@ -19,7 +19,7 @@ from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
-from balsad.errors import RequestError
+from balsad.errors import CompactedError, RequestError
 
 
 def compare_displaced(
@@ -30,13 +30,16 @@ def compare_displaced(
     hosts: Sequence[MemberHost],
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
-) -> tuple[KeyLoss, ...]:
-    """Keys that cannot be read are reported. The statement then rests on the logs and the samples."""
+) -> tuple[tuple[KeyLoss, ...], list[str]]:
+    """Return the lost keys, and the members whose keys could not be read although the hashes differ.
+
+    For any other member with unreadable keys, the statement rests on its log and on samples.
+    """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
     seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
     hashes_differ = seems_complete and _have_different_hashes(cluster)
-    losses = []
+    losses, unread = [], []
     for group in groups_to_compare(kept, positions, running, hashes_differ=hashes_differ):
         first, host = group[0], host_of[group[0].name]
         needs_log = kept.lacks(first) is not None or kept.history(first) is Match.UNKNOWN
@@ -49,9 +52,11 @@ def compare_displaced(
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
             output.say("key-loss.unknown", members=members, reason=_explain(output, error))
+            if hashes_differ:
+                unread.append(first.name)
         else:
             losses.append(describe_loss(kept, group, comparison, is_corrupt=hashes_differ and first in running))
-    return tuple(losses)
+    return tuple(losses), unread
 
 
 def read_source_keys(cluster: ClusterClient, host: MemberHost) -> KeySet:
@@ -76,7 +81,7 @@ def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
     return None
 
 
-def _have_different_hashes(cluster: ClusterClient) -> bool:
+def _have_different_hashes(cluster: ClusterClient, attempts: int = 3) -> bool:
     """A sign of a break among running members: equal logs do not prove equal data."""
     members = [member for member in cluster.probe_if_up() if member.is_alive and not member.member.isLearner]
     if len(members) < 2:
@@ -84,7 +89,9 @@ def _have_different_hashes(cluster: ClusterClient) -> bool:
     revision, endpoints = min(member.revision for member in members), [member.endpoint for member in members]
     try:
         hashes = cluster.at_each(endpoints, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
-    except RequestError:  # a compaction or a missing permission, neither of which is a sign
+    except CompactedError:  # the members have a later revision by now
+        return attempts > 1 and _have_different_hashes(cluster, attempts - 1)
+    except RequestError:  # a missing permission is no sign
         return False
     compactions = {response.compact_revision for response in hashes}
     return len({(response.compact_revision, response.hash) for response in hashes}) > len(compactions)
