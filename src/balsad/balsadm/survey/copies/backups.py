@@ -2,6 +2,14 @@
 
 A *timeline* holds the backups and changes of one unbroken history; a restore or a loss of data begins the next one.
 Its *anchor* records its last events, so that it can be checked against the cluster without a download.
+
+The survey uses them to notice that the backups have writes which the cluster has lost:
+
+    stored_timelines   lists them; one that several targets have is listed once
+    screen_timeline    checks the anchor of each
+    read_backup_keys   downloads one, if that check suggests a loss
+
+A target whose settings say `is_copy` is an additional one, after the first.
 """
 
 from __future__ import annotations
@@ -122,6 +130,7 @@ def _starts_without(successor: StoredTimeline, revision: int) -> bool:
     timeline = successor.timeline
     if timeline.is_emptied:
         return True
+    # 0 stands for a revision that was not recorded.
     parted_at = timeline.fork_revision or timeline.start_revision
     if not parted_at:  # the record does not say, so the screen of the anchor decides
         return False
@@ -129,7 +138,10 @@ def _starts_without(successor: StoredTimeline, revision: int) -> bool:
 
 
 async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
-    """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum."""
+    """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum.
+
+    The result `is_confirmed` if the cluster has them, is DIFFERENT if it seems to have lost them, and else is neither.
+    """
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
     differs = Screening(position=position, sampled=Sampled(Match.DIFFERENT))

@@ -1,4 +1,6 @@
-"""`Comparer`: takes each copy through these stages, and returns it with its relation to the current data.
+"""`Comparer`: determines whether a copy, such as a snapshot, has writes that the cluster's current data lacks.
+
+comparison.py calls it once the search has found all copies. Each is returned with its `relation`, after these stages:
 
 1. screen     Does a cheap reading suggest that the current data lacks one of its writes? (screener.py)
               If not, the copy keeps its default relation, CONTAINED. Otherwise, it is a *suspect*.
@@ -44,7 +46,8 @@ class Comparer:
         copies = []
         suspects: dict[str, tuple[ReadCopy, Screening]] = {}
         for read in sorted(found, key=lambda read: read.copy.name):
-            read, suspicion = self._screen_with_log(read)
+            read, suspicion = self._screen_with_log(read)  # None: it is no suspect
+            # Only a damaged member from which the cluster may be rebuilt is salvaged. Other copies get no keys here.
             copy, salvaged_keys = salvage_if_it_could_win(self.search, read, self.current.data.position)
             has_keys = read.has_writes and not copy.is_unusable
             if salvaged_keys is not None:
@@ -54,7 +57,11 @@ class Comparer:
             else:
                 copies.append(copy)
 
-        # The newest copy of a history comes first, so that the earlier ones can take its result.
+        return copies + self._relate_suspects(suspects)
+
+    def _relate_suspects(self, suspects: dict[str, tuple[ReadCopy, Screening]]) -> list[DataCopy]:
+        """Do stages 2 and 3. The newest copy of a history comes first, so that earlier ones can take its result."""
+        copies = []
         later_states = LaterStates(self.search, self.current.data.now)
         for copy in ranked(read.copy for read, _ in suspects.values()):
             read, screening = suspects[copy.name]
@@ -64,7 +71,11 @@ class Comparer:
         return copies
 
     def _screen_with_log(self, read: ReadCopy) -> tuple[ReadCopy, Screening | None]:
-        """Screen a copy. A suspect directory is screened again, and returned, with its log, which may clear it."""
+        """Do stage 1. Returns the copy, and the evidence if it is a suspect.
+
+        Of an old directory, only the db file was read so far. If that makes it a suspect, its log is transferred
+        and stored in the search, and it is screened again.
+        """
         suspicion = self._screener.find_suspicion(read)
         if suspicion is None or not read.has_unread_log:
             return read, suspicion

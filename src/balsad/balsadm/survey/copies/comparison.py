@@ -4,6 +4,10 @@ The files of failed members are always read. The search for former members, old 
 left out only in the usual outage: a quorum serves, a member has failed, and nothing suggests a second history.
 
 A *rival* is a running server with another history than the cluster. A file that cannot be read is named, and skipped.
+
+The survey calls this after it has visited the members' hosts. A copy is a stopped server's data, an old directory, a
+snapshot or a backup. Each is compared with the *current* data: the serving members', or else the newest intact log.
+`doctor` also calls `with_divergent_members`, after it has compared the members' hashes.
 """
 
 from __future__ import annotations
@@ -47,7 +51,7 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, 
         if not (search.hosts or search.found or backups or search.facts.rivals):
             return _facts_with(search, copies=[], discarded={})
         current = Current.find(search)
-        if search.packed:
+        if search.packed:  # compressed snapshots; the current data decides which are worth unpacking
             open_packed(search, None if current is None else current.data, scratch)
             current = Current.find(search)  # it must be read after all copies, and may now be one of the archives
         discarded = _count_discarded(search, current)
@@ -84,7 +88,8 @@ def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
     if copy.unknown is not None:  # the plan that replaces it tries the comparison again
         unread = Unread(source="copies", about=copy.name, reason=copy.unknown.reason, is_fault=False)
         return replace(facts, unread=(*facts.unread, unread))
-    if copy.comparison is None or not copy.comparison.theirs.own:
+    has_own_keys = copy.comparison is not None and bool(copy.comparison.theirs.own)
+    if not has_own_keys:
         return facts
     others = (other for other in facts.copies if other.name != copy.name)
     return replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
@@ -107,7 +112,7 @@ def _list_backups(search: CopySearch) -> list[BackupCopy]:
     if search.has_backups:
         with search.skipping("latest"):
             return list(stored_timelines(search.sources.backups, search.facts))
-    return []
+    return []  # there are none, or `skipping` has caught and recorded a failed read
 
 
 def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[BackupCopy]) -> list[DataCopy]:
@@ -152,12 +157,18 @@ def _unseen_after_restore(search: CopySearch, current: Current, copies: Sequence
         return []
     if has_old_data(data) or data.choices.marks:  # it was long ago, or the operator has chosen this data since
         return []
-    directories = [copy for copy in copies if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP)]
-    if any(copy.is_missed or screen.predates(copy, data) for copy in directories):
-        return []  # the replaced data was found
+    if any(_may_be_replaced_data(copy, current) for copy in copies):
+        return []
     search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
     unknown = Unknown(text("copy.skipped-hung"))
     return [
         DataCopy(kind=CopyKind.DIRECTORY, name=name, mark=name, relation=Relation.UNKNOWN, unknown=unknown)
         for name in search.hung_places
     ]
+
+
+def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
+    """Whether it is a data directory that may have writes which the cluster lacks, or is from before the restore."""
+    if copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
+        return False
+    return copy.is_missed or screen.predates(copy, current.data)

@@ -6,6 +6,14 @@
 The hard case is such a copy with own keys. If yesterday's snapshot has /jobs/0 and the cluster does not, either a
 client has deleted that key, or a restore has lost it. The keys look the same in both cases. So the `screening` decides:
 what the logs and a few sampled writes have shown before the comparison.
+
+relations.py asks this first for each compared copy. The first row that applies decides:
+
+    the copy                                              can be given up
+    is a member whose history contradicts the cluster's   no
+    cannot be an earlier state of the cluster             if it has no changes of its own
+    was compared only as a precaution                     yes
+    anything else: the hard case                          unless `_may_have_lost_keys`
 """
 
 from __future__ import annotations

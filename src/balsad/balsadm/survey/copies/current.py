@@ -1,6 +1,8 @@
-"""`Current`: reads the data with which all copies are compared. current_source.py chooses it.
+"""`Current`: reads the cluster's present data, with which snapshots, old directories and other copies are compared.
 
-It is either a serving member or, without one, a set of files. Each has its subclass.
+It is either a serving member or, without one, a set of files. Each has its subclass. Call `Current.find` after the
+copies were read: otherwise, a copy of a cluster that keeps accepting writes could seem to be ahead of it.
+
 A *sample* is a few writes of a db file. An *origin* says when and how a member got its data.
 """
 
@@ -145,7 +147,7 @@ class _ServingMember(Current):
         if self._host is not None:
             with self.search.skipping(self.copy.name):
                 return read_positions([self._host])[0]
-        return None
+        return None  # also after a failed read, which `skipping` catches and records
 
     @cached_property
     def keys(self) -> KeySet | Unknown:
@@ -181,6 +183,7 @@ def _describe(search: CopySearch, copy: DataCopy, position: DataPosition, hosts:
 def _is_placed_by_repair(search: CopySearch, hosts: Sequence[MemberHost], origin: DataOrigin) -> bool:
     """Whether balsadm has installed the data on the host that has this origin."""
     for host in hosts:
+        # `origin_of` caches its results, so `is` identifies the host.
         if search.origin_of(host) is origin and host.name in search.listings:
             return is_placed_by_repair(search.listings[host.name], origin)
     return False

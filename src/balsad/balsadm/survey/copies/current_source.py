@@ -1,6 +1,14 @@
-"""Chooses the *current data*, with which all copies are compared. It reads nothing.
+"""Chooses the *current data*, with which the survey compares all snapshots, old directories and other copies.
 
-That is the data of the serving members; without a quorum, the newest intact log; without any, the last written file.
+It reads nothing. The first row that applies decides; None means that nothing is compared.
+
+    a healthy voter has no other history or hash than the rest   that member
+    the cluster has a quorum                                     None
+    a member's intact files were read                            those with the newest log
+    members still have data, or no new cluster is needed         None
+    all members have lost their data                             the last written intact file, a trusted one first
+
+A file is *trusted* if no other user could have written it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,12 @@
-"""Determines the *choices*: the copies that were given up for the current data, and are not offered again.
+"""Determines the copies of the data, such as old snapshots, about which the survey does not ask the operator again.
 
-A copy is given up by its *mark*, which identifies its content, by its revision, or by the time at which it was written.
-An *origin* says when and how a member got its data, and includes its host's record of the choices.
+    what has happened                        gives up                                       field of `Choices`
+    the operator declined or merged a copy   that copy, by the *mark* of its content        marks
+    balsadm rebuilt the cluster              all copies below the revision of the rebuild   rebuilt_at
+    `restore --to-file` supplied the data    the snapshots and backups up to that time      until
+
+The hosts and this machine both keep records of that. A record counts only for the data for which it was written.
+An *origin* says when and how a member got its data, and includes its host's record.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
     list_files -> select_files -> read_files
 
 The last step leaves out compressed snapshots, for which packed.py decides.
+
+search.py calls these steps in this order. `with context.skipping(...)` acts like try/except: a failed read is recorded
+for the report, and the code after the block runs.
 """
 
 from __future__ import annotations
@@ -46,7 +49,7 @@ def _list_host(context: SearchContext, host: MemberHost) -> HostListing | None:
         if listing.has_backup_job and not context.has_backups:
             context.skip(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
         return listing
-    return None
+    return None  # the host could not be read
 
 
 def hung_places(hosts: Sequence[MemberHost], listings: Mapping[str, HostListing]) -> list[str]:
@@ -99,7 +102,11 @@ def read_files(context: SearchContext, files: Sequence[FoundFile], peers: set[st
 
 
 def accept_file(context: SearchContext, kind: CopyKind, name: str, read: ReadCopy | None) -> ReadCopy | None:
-    """Return a file that counts as a copy: it is not empty, and not of another cluster, for which `read` is None."""
+    """Return a file that counts as a copy; None for an empty or a foreign one.
+
+    The caller passes None as `read` for a file of another cluster. If this cluster cannot serve, a directory's log
+    is transferred too.
+    """
     if read is None:
         if kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
             context.skip(name, context.sources.output.text("copy.foreign"))

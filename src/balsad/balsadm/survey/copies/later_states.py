@@ -20,7 +20,12 @@ from balsad.balsadm.survey.table.copy_order import is_leftover
 
 
 class LaterStates:
-    """For each copy, the newest first, the caller tries `find`, and then passes the copy's result to `record`."""
+    """`Comparer` calls, for each copy and the newest first:
+
+    1. `find`. If that returns a copy, its result is reused.
+    2. Otherwise `keys_of`, to compare the copy with the cluster.
+    3. `record`, with the result in `read.copy`.
+    """
 
     def __init__(self, search: CopySearch, now: float) -> None:
         self._search, self._now = search, now
@@ -38,7 +43,7 @@ class LaterStates:
             # A leftover is a file that was last written over a week ago.
             if is_leftover(later.copy, self._now) and not is_leftover(read.copy, self._now):
                 continue  # the old file may be of an earlier installation, which a compaction can hide
-            with self._search.skipping(later.copy.name):
+            with self._search.skipping(later.copy.name):  # a failed read is recorded, and the loop continues
                 if self._is_later_state(later, read):
                     return later.copy
         return None
@@ -70,6 +75,7 @@ class LaterStates:
         later_keys, keys = self.keys_of(later), self.keys_of(read)
         if isinstance(later_keys, Unknown) or isinstance(keys, Unknown):
             return False
+        # The differences on the side of `read`. It `is_continued` if later writes can explain them all.
         side = compare(later_keys, keys).theirs
         if read.copy.kind is CopyKind.SNAPSHOT:
             return side.is_continued  # a cluster keeps running after a snapshot, and deletes some of its keys

@@ -1,4 +1,8 @@
-"""Reads the data directories of the members in the member list, as copies."""
+"""Reads the data directories of the members in the member list, as copies.
+
+search.py calls this for the failed members, and then for the `competing_members`. The survey has already read the files
+of the former into `member.host.position`, which is None for the others.
+"""
 
 from __future__ import annotations
 
@@ -44,11 +48,14 @@ def _read_member(context: SearchContext, member: MemberFacts) -> ReadCopy | None
         if member.health is Health.UNSTARTED and name not in names_of(context.facts.members):
             copy = replace(copy, name=name, peer_url=member.peer_urls[0])
         return replace(read, copy=copy)
-    return None
+    return None  # `skipping` has caught and recorded a failed read
 
 
 def competing_members(context: SearchContext) -> list[MemberFacts]:
-    """List the members that may compete with the current data, and whose files the survey has not read."""
+    """List the unread members that may have the best data.
+
+    These are the ones that run in another cluster and, without a quorum, all intact ones.
+    """
     names = {rival.name for rival in context.facts.rivals if not rival.is_member}
     if not context.facts.has_quorum:
         names.update(names_of(context.case.having(*INTACT)))

@@ -5,6 +5,14 @@ copy's log may have later ones. Logs close both. Each request has a unique ID, s
 index have the same request there.
 
 Throughout, `position` is the copy's log, and `current` is the log of the current data.
+
+screener.py calls `with_log_evidence` after it has looked up the sample. For example, an old directory's db file has
+applied entry 60, and its log has a committed put at 61:
+
+    at index 61, the current log       result
+    has the same request               `is_confirmed`: the cluster has the copy's last write
+    has another request, or none yet   `has_other_entries`: the cluster lacks an acknowledged write
+    has already dropped its entries    neither
 """
 
 from __future__ import annotations
@@ -27,7 +35,7 @@ def with_log_evidence(
     `found_logs` are those of all copies. They show which writes have reached a quorum.
     """
     position, sampled = screening.position, screening.sampled
-    if has_last_request(current, position):
+    if has_last_request(current, position):  # then the cluster has also had its v2 writes, which no sample covers
         screening = replace(screening, has_unconfirmed_v2=False)
     if screening.is_confirmed:  # the sample has found its last v3 write, so only the v2 keys were in doubt
         return screening

@@ -1,4 +1,9 @@
-"""`DataCopy`: one copy of a cluster's data. `CurrentData`: what it is compared with."""
+"""`DataCopy`: one copy of a cluster's data. `CurrentData`: what it is compared with.
+
+The search fills in what and where a copy is. The fields under "the result of the comparison" are valid only in the
+finished survey. For example, after a restore by hand, the replaced directory is AHEAD, and so `is_missed`. Once the
+operator declines it, it `is_settled` instead.
+"""
 
 from __future__ import annotations
 
@@ -94,6 +99,7 @@ class DataCopy:
     has_db_only: bool = False
     """Whether a directory has no usable log."""
     timeline: str = ""
+    """Set only for a backup."""
     peer_url: str = ""
     """Set for a server that the member list does not have by this name."""
     peers: frozenset[str] = frozenset()

@@ -1,4 +1,11 @@
-"""Decides which compressed snapshots are opened. Each costs a whole transfer, so only a few likely ones are."""
+"""Decides which compressed snapshots are opened. Each costs a whole transfer, so only a few likely ones are.
+
+The survey searches them for keys that the cluster has lost. `current` is the cluster's data; None if none was read.
+For example, a cron job writes an archive each night, and the cluster was restored by hand yesterday. The last three
+archives from before the restore are opened, and the report names the older candidates as skipped.
+
+An archive is *declined* if the operator or a repair has already chosen other data. *Old* means over a week.
+"""
 
 from __future__ import annotations
 
@@ -59,6 +66,7 @@ def is_worth_opening(file: StoredFile, current: CurrentData | None, db_bytes: in
         return True  # it may become the source of a new cluster
     copy = _unopened(file)
     if predates(copy, current):
+        # It is from before the members got their data. A rebuild by balsadm has already stated what that loses.
         is_rebuilt_by_balsadm = current.choices.rebuilt_at is not None
         return not is_rebuilt_by_balsadm and not is_outdated(copy, current)
     if has_old_data(current):

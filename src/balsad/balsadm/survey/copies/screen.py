@@ -1,8 +1,14 @@
-"""The screen: decides from cheap evidence whether all keys of a copy must be compared. Pure functions.
+"""Decides from cheap evidence whether all keys of a copy must be compared with the cluster's data. Pure functions.
 
-Normally, the current data has *continued* a copy: it is a later state of the same history. A restore, a rollback or a
-start without data *breaks* that line, and may lose the copy's writes. A `Sign` of a break only causes the comparison,
-and relations.py decides the result. screener.py reads the evidence.
+A copy is, for example, a snapshot or an old data directory. Normally, the cluster's *current* data is a later state of
+it. A restore, a rollback or a start without data *breaks* that line, and may lose the copy's writes.
+
+    the copy                                                  `find_sign`
+    last night's snapshot, whose last write the cluster has   None: it is not compared
+    a directory at revision 120, beside a cluster at 100      AHEAD
+    a snapshot that has another write at revision 90          OTHER_WRITE
+
+A sign only causes the comparison, and is no alarm. screener.py reads the evidence, and calls this for each copy.
 """
 
 from __future__ import annotations
@@ -76,7 +82,7 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
         return None
     if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
         return Sign.LEFT
-    # The time of a file that was copied here says nothing about its content.
+    # An earlier file that was copied here has a new time. It shows by its keys, if the cluster is under a week old.
     is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
     if predates(copy, current) or is_unrecognized:
         return Sign.REPLACED
@@ -90,7 +96,7 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
 
 
 def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
-    """Return a sign that cannot occur if `later` has continued the copy."""
+    """Return a sign that cannot occur if `later` is a later state of the copy."""
     position = screening.position
     if position.db_revision > later.revision or position.db_index > max(later.index, later.db_index):
         return Sign.AHEAD
@@ -128,7 +134,7 @@ def has_last_write(screening: Screening) -> bool:
 
 def predates(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
-    if current.origin is None:
+    if current.origin is None:  # no member's host was read
         return False
     return copy.written_at is None or int(copy.written_at) <= current.origin.placed_at
 

@@ -1,9 +1,15 @@
-"""`Screener`: reads the cheap evidence on whether the current data has all writes of a copy. screen.py evaluates it.
+"""`Screener`: tests cheaply whether a copy, such as an old data directory, may have writes that the cluster lacks.
+
+The survey asks this for each copy, because comparing all keys costs a transfer. *Current* is the cluster's data.
 
     1. The *sample*, the first and last few writes of the copy's db file, is looked up in the current data.
-    2. Unless that has found the copy's last write, the two logs are compared, if both can be read.
+    2. Unless that shows that the current data has the copy's last write, the two Raft logs are compared.
+    3. `screen.find_sign` searches this evidence, a `Screening`, for a reason to compare all keys.
 
-A reading that fails ends its `skipping` block, which records the reason for the report.
+For example, the cluster has the last write of last night's snapshot, so that needs no comparison. After the restore of
+an older snapshot, the cluster lacks this write, and all keys are compared.
+
+`with skipping(...)` acts like try/except: a failed read is recorded for the report, and the code after the block runs.
 """
 
 from __future__ import annotations
@@ -29,21 +35,28 @@ class Screener:
     def find_suspicion(self, read: ReadCopy) -> Screening | None:
         """Return the evidence on a copy whose keys must all be compared; None if nothing calls for that."""
         screening = self._read_evidence(read)
-        sign = screen.find_sign(read.copy, screening, self._current.data)
-        if sign is Sign.SET_ASIDE and read.has_unread_log and self._has_no_own_key(read):
-            sign = None  # a plain copy of the member's directory, which need not be transferred
-        if sign is not None or screen.have_peers_started_empty(screening, self._search.facts.members):
+        reason = screen.find_sign(read.copy, screening, self._current.data)
+        if reason is not None and not self._is_harmless_directory(read, reason):
             return screening
+        if screen.have_peers_started_empty(screening, self._search.facts.members):
+            return screening  # the other members have lost their data, and formed a new cluster without this one
         return None
 
+    def _is_harmless_directory(self, read: ReadCopy, reason: Sign) -> bool:
+        """Whether it is a mere safety copy, as from `cp -a member member.bak`, that need not be transferred."""
+        is_merely_recent = reason is Sign.SET_ASIDE  # returned only if nothing suggests a loss
+        return is_merely_recent and read.has_unread_log and self._has_no_own_key(read)
+
     def _read_evidence(self, read: ReadCopy) -> Screening:
-        """Do both steps, and stop as soon as the logs can add nothing."""
+        """Do steps 1 and 2. The result `is_confirmed` if the current data is seen to have the copy's last v3 write."""
         screening = self._look_up_sample(read)
         if read.has_unread_log:  # it may have later writes, so the sample confirms nothing
             return screening
         if screen.has_last_write(screening):
             screening = replace(screening, is_confirmed=True)
-        if screening.is_cleared or not read.position.has_log:
+        if screening.is_cleared:  # confirmed, and it has no v2 keys, which only the logs cover
+            return screening
+        if not read.position.has_log:
             return screening
 
         current_log = self._current.log  # the first use transfers it
@@ -54,16 +67,19 @@ class Screener:
 
     def _look_up_sample(self, read: ReadCopy) -> Screening:
         """Do step 1. If a reading fails, the result keeps what was found until then."""
-        screening = Screening(position=read.position, has_unconfirmed_v2=read.may_have_v2_keys)
+        sampled, is_complete = Sampled(), False
         with self._search.skipping(read.copy.name):
             sampled = self._current.look_up(read.sample)
-            screening = replace(screening, sampled=sampled)
-            is_decided = sampled.match is Match.DIFFERENT or sampled.has_last_write
-            if not is_decided and self._lacks_surviving_put(read):
-                screening = replace(screening, sampled=Sampled(Match.DIFFERENT))
-            is_sample_unreadable = read.sample.revision is None
-            return replace(screening, has_failed_lookup=is_sample_unreadable)
-        return replace(screening, has_failed_lookup=True)
+            is_inconclusive = sampled.match is not Match.DIFFERENT and not sampled.has_last_write
+            if is_inconclusive and self._lacks_surviving_put(read):
+                sampled = Sampled(Match.DIFFERENT)
+            is_complete = read.sample.revision is not None  # None: the copy's db file was unreadable
+        return Screening(
+            position=read.position,
+            sampled=sampled,
+            has_failed_lookup=not is_complete,
+            has_unconfirmed_v2=read.may_have_v2_keys,
+        )
 
     def _lacks_surviving_put(self, read: ReadCopy) -> bool:
         """Whether it is a recent snapshot that lacks a put which the current data had at its revision. Raises Problem.
@@ -87,4 +103,4 @@ class Screener:
                 return True
             sampled = self._current.look_up(tail)
             return sampled.has_every_key and sampled.match is not Match.DIFFERENT
-        return False
+        return False  # reached after a failed read, which proves nothing

@@ -32,6 +32,7 @@ class LeadResult(NamedTuple):
     server: Installation | None = None
     """Set if it could rejoin."""
     data: ReadCopy | None = None
+    """Set for a former member."""
 
 
 def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> LeadResult:
@@ -40,7 +41,7 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
     label = f"{host.name} ({host.place})"
     with context.skipping(label):
         if isinstance(lead.problem, HostUnreachable):
-            raise lead.problem
+            raise lead.problem  # `skipping` catches it like any failed read, and records it for the report
         if not has_readable_files(lead):
             return LeadResult()
         if any(set(member.client_urls) & set(host.client_urls) for member in context.facts.members):
@@ -53,7 +54,7 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
             return _read_former_member(context.facts, lead, position)
         if position.has_writes:
             context.skip(label, context.sources.output.text("copy.foreign"))
-    return LeadResult()
+    return LeadResult()  # of another cluster, or unreadable
 
 
 def _read_former_member(facts: Facts, lead: Installation, position: DataPosition) -> LeadResult:

@@ -1,4 +1,9 @@
-"""Reads a WAL on this machine. It may have gigabytes of values, so only each request's kind and checksum is kept."""
+"""Reads a WAL on this machine. It may have gigabytes of values, so only each request's kind and checksum is kept.
+
+local_positions.py uses the summary to compare members. A later record can replace earlier ones. For example, the file
+has puts at the indexes 60 and 61, and then the removal of a member at 61, from --force-new-cluster. Then `writes` has
+only 60, and `discarded` has 61.
+"""
 
 from __future__ import annotations
 

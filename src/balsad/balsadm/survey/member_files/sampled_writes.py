@@ -9,6 +9,11 @@ for them. A db file stores each write as a *row* of the bucket `key`, under its 
     has compacted it, or has not reached it                                 UNKNOWN
 
 served_writes.py asks a running member instead. Only a comparison of all keys shows what a difference means.
+
+If the cluster has compacted a copy's writes, the test is reversed: `read_surviving_puts` samples the cluster's file,
+`is_seen_to_lack` searches the copy for these puts, and `read_tail` reads what the copy has written after them.
+
+An empty `path` stands for the member's own db file.
 """
 
 from __future__ import annotations
@@ -104,6 +109,7 @@ def _last_row_until(view: View, revision: int) -> int | None:
             return None
         first = max(0, first - step)
         step *= 2
+    # The last write is just before the first revision from which on there is none.
     return bisect_left(range(revision + 1), True, lo=first, key=is_empty_from) - 1
 
 
@@ -111,6 +117,7 @@ def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Samp
     """Sample the last puts up to `revision` that have survived a later compaction. Raises Problem.
 
     They were current at that revision, so each copy of this history at that revision has them.
+    The sample is empty if no finished compaction has reached that revision.
     """
 
     def read(view: View) -> Sample | None:

@@ -1,5 +1,6 @@
 """`ComparedKept`: corrects the estimate of a member's lost writes by the comparison of all its keys.
 
+Before a repair discards a member's data, it states which writes the surviving, *kept* data lacks.
 The estimate, a `Kept`, rests on logs and a few sampled writes. The keys can correct it in three ways:
 
     the keys show that                     for example                                    correction
@@ -35,6 +36,7 @@ class ComparedKept(Kept):
         return next((loss for loss in self.losses if position.name in loss.members), None)
 
     def history(self, position: DataPosition) -> Match:
+        """Whether the member and the kept data are states of one history."""
         compared, estimate = self._comparison_of(position), self.kept.history(position)
         if compared is None:
             return estimate
@@ -51,17 +53,20 @@ class ComparedKept(Kept):
         return self.kept.lacks(position) is None and not self.kept.follows(position)
 
     def lacks(self, position: DataPosition) -> Loss | None:
+        """Return the member's lost writes; None if none are known."""
         compared, estimate = self._comparison_of(position), self.kept.lacks(position)
-        if compared is None or is_certain(estimate):
+        if compared is None or is_certain(estimate):  # keys cannot disprove lost log entries or another history
             return estimate
         if compared.is_other_history:
             return whole_history(position)
+        # The third correction. `is_continued`: by the keys, the kept data may be a later state of the member.
         is_earlier_state = compared.is_continued and not _has_written_since(position, compared)
         if estimate is not None and is_earlier_state:
             return _without_revisions(estimate)
         return estimate
 
     def follows(self, position: DataPosition) -> bool:
+        """Whether the kept data will also get the writes that the member accepts from now on."""
         compared = self._comparison_of(position)
         if compared is not None and compared.is_other_history:
             return False

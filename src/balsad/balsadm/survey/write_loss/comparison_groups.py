@@ -2,6 +2,15 @@
 
 Each comparison transfers a member's data, so as few as possible are made. For example, a restore discards three members
 whose logs agree, and end at the indexes 61, 60 and 60. They form one *group*, of which only the first is read.
+
+The caller is planning a repair. `kept` is its estimate of the loss, from logs and a few sampled writes.
+The first row that applies to a member decides:
+
+    has no writes, or supplies the kept data                  not compared
+    the serving members' hashes differ                        compared alone
+    loses keys by the estimate                                compared, in a group if possible
+    serves together with the kept data, and has its history   not compared
+    anything else                                             compared alone if the estimate is uncertain
 """
 
 from __future__ import annotations
@@ -24,6 +33,7 @@ def groups_to_compare(
     `serving` are the members that have a quorum. `hashes_differ` says that HashKV shows different data among them.
     """
     groups: list[list[DataPosition]] = []
+    # The newest log comes first, so that it leads its group. `_is_prefix` relies on this order.
     for position in sorted(positions, key=lambda position: position.end, reverse=True):
         if not position.has_writes or kept.is_source(position):
             continue

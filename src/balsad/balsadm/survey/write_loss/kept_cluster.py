@@ -34,6 +34,7 @@ class KeptCluster(Kept):
     A member of the cluster's history loses nothing.
     """
 
+    # The state of the remaining members. It keeps these defaults, unused, if the discarded member has no data.
     cluster_id: int = 0
     index: int = 0
     revision: int = 0
@@ -44,6 +45,7 @@ class KeptCluster(Kept):
     """Whether they have the last write of that file."""
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
+        """Whether this estimate must be checked by comparing all of the member's keys."""
         return position.has_applied_writes and not position.is_reported and not self.has_last_write
 
     def history(self, position: DataPosition) -> Match:
@@ -59,10 +61,13 @@ class KeptCluster(Kept):
         return self.samples
 
     def lacks(self, position: DataPosition) -> Loss | None:
+        """Return the member's lost writes; None if none are known."""
         return None if self.follows(position) else whole_history(position)
 
     def follows(self, position: DataPosition) -> bool:
+        """Whether the kept data will also get the writes that the member accepts from now on."""
         return self.history(position) is not Match.DIFFERENT
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         return True

@@ -1,12 +1,14 @@
-"""Reads the evidence from which a `Kept` decides whether the data that an operation keeps has a member's writes.
+"""Before a repair discards a member's data, looks up a few writes to see whether the surviving data has its history.
 
-    the kept data          read by
-    one member's           `with_samples`
-    a snapshot             `read_mark` and `with_earlier_members` while the file is open; later `examine_snapshot`
-    the running cluster    `examine_cluster`
+A *sample* is the first and last few writes of a member's db file. There is one independent section for each kind of
+surviving data. Each ends in a value that estimates the lost writes without further I/O.
 
-A *sample* is the first and last few writes of a member's db file. A *mark* is the summary of a snapshot that the
-journal stores. All functions raise Problem.
+    the repair keeps      what is looked up                           result
+    one member's data     each other member's sample, in that data    KeptLog
+    a snapshot            the snapshot's last write, in each member   KeptSnapshot
+    the running cluster   the discarded member's sample, in it        KeptCluster
+
+`positions` describe the files on `hosts`, in the same order. An unreachable host raises Problem.
 """
 
 from __future__ import annotations
@@ -39,27 +41,37 @@ from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import schema
 from balsad.server.storage.bolt import View
 
+# ---- one member's data, the source, is kept
+
 
 def with_samples(
     kept: KeptLog, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], compare: Callable[[Sample], Sampled]
 ) -> KeptLog:
-    """Add what the source has of each member's sampled writes. `compare` looks up a sample in the source's db file."""
+    """Add what the source has of each member's sample. `compare` looks up a sample in the source's db file.
+
+    A member is *confirmed* if its sample gives no reason to compare all its keys, which would cost a transfer.
+    """
     samples, confirmed = {}, set()
     for host, position in zip(hosts, positions, strict=True):
         if kept.needs_samples(position):
+            # The logs leave its history open, so the sample must prove it.
             sampled = compare(read_sample(host))
             samples[position.name] = sampled.match
             if sampled.has_last_write:
                 confirmed.add(position.name)
         elif position.has_applied_writes and not kept.is_source(position):
-            # The logs have decided its history, but equal logs do not prove equal data.
+            # The logs already show what it loses. The sample only detects a db file that contradicts them,
+            # so a compacted or unreadable sample (UNKNOWN) is no objection.
             if compare(read_sample(host)).match is not Match.DIFFERENT:
                 confirmed.add(position.name)
     return replace(kept, samples=samples, confirmed=frozenset(confirmed))
 
 
+# ---- a snapshot is kept: `read_mark` and `with_earlier_members` while it is open, later `examine_snapshot`
+
+
 def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
-    """Describe an open snapshot, so that members can be compared with it after the file is gone."""
+    """Summarize a snapshot for the journal, so that members can be compared with it after the file is gone."""
     rows = FileBuckets("", view).scan(schema.KEY, last_revision(view).to_bytes(8), None, 1)
     key, value = rows[0] if rows else (b"", b"")
     return SnapshotMark(
@@ -80,15 +92,15 @@ def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberH
     """
     earlier = []
     for host in hosts:
-        # A member without a verdict counts as another history. The data gate reports why it cannot be read.
+        # Leaving out an unreadable member is safe: its loss can then only be overstated.
         with suppress(Problem):
             position = _read_if_behind(host, mark.revision)
             if position is None:
                 continue
             sampled = look_up_in_db(read_sample(host), view)
             if sampled.match is Match.SAME:
-                is_confirmed = sampled.has_last_write and position.has_exact_revision
-                earlier.append((write_mark(position), Match.SAME if is_confirmed else Match.UNKNOWN))
+                has_all_writes = sampled.has_last_write and position.has_exact_revision
+                earlier.append((write_mark(position), Match.SAME if has_all_writes else Match.UNKNOWN))
     return replace(mark, earlier=tuple(earlier))
 
 
@@ -117,19 +129,26 @@ def examine_snapshot(
 
 
 def _read_last_row(mark: SnapshotMark, host: MemberHost, position: DataPosition) -> LastRow:
-    """Look up the snapshot's last row in a member's db file."""
-    if mark.last_row and not position.is_reported and mark.last_row_revision <= position.db_revision:
-        with ignored("system"):  # a damaged page
-            value = read_db(host, lambda view: view.get(schema.KEY, bytes.fromhex(mark.last_row)))
-            if value is None:
-                return LastRow.ABSENT
-            return LastRow.EQUAL if zlib.crc32(value) == mark.last_row_crc else LastRow.OTHER
-    return LastRow.UNREAD
+    """Look up the snapshot's last write in a member's db file."""
+    has_reached_row = mark.last_row_revision <= position.db_revision  # a missing db file has revision 0
+    if not mark.last_row or position.is_reported or not has_reached_row:
+        return LastRow.UNREAD
+    row = LastRow.UNREAD
+    with ignored("system"):  # a damaged page ends the block
+        value = read_db(host, lambda view: view.get(schema.KEY, bytes.fromhex(mark.last_row)))
+        if value is None:
+            row = LastRow.ABSENT
+        else:
+            row = LastRow.EQUAL if zlib.crc32(value) == mark.last_row_crc else LastRow.OTHER
+    return row
+
+
+# ---- the running cluster is kept
 
 
 def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, position: DataPosition) -> KeptCluster:
     """Read the state of the cluster without one member, and look up that member's sampled writes in it."""
-    if not position.has_data:
+    if not position.has_data:  # there is nothing to compare
         return KeptCluster()
     sample = read_sample(host)
 
@@ -138,7 +157,7 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
         members = [member for member in cluster.probe() if member_id != member.member.ID]
         return members if any(member.is_alive for member in members) else None
 
-    others = cluster.until("members", probe)
+    others = cluster.until("members", probe)  # repeats it until another member is alive
     alive = [member for member in others if member.is_alive]
     # A member that has served a read has all committed writes, so the lowest of their revisions counts.
     # One with a higher revision may have a history of its own, which the leader does not send.

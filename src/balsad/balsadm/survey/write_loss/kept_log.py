@@ -1,6 +1,9 @@
 """`KeptLog`: what the other members lose if a new cluster is made from one member's data. It reads nothing.
 
-`Kept` describes the methods. A member's *samples* are the first and last few writes of its db file, which were looked
+`recover` asks this before it discards their data. For example, the source's log ends at index 60, and another member
+also has puts at 61 and 62: it loses these two. A member with a DIFFERENT history loses all its writes.
+
+A member's *samples* are the first and last few writes of its db file, which were looked
 up in the source. A running pod, whose files cannot be read, only *reports* its position through the API.
 In the table, the first row that applies decides.
 """
@@ -42,18 +45,19 @@ class KeptLog(Kept):
 
     source: DataPosition
     follows_source: bool = False
-    """Whether the source is yet to be copied."""
+    """Whether the source is yet to be copied, so that its further writes are kept too."""
     follows_newest: bool = False
-    """Whether the source is chosen again once all members have stopped."""
+    """Whether the source is chosen again once all members have stopped, so that any of them may become it."""
     samples: Mapping[str, Match] = field(default_factory=dict)
     """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
     confirmed: frozenset[str] = frozenset()
-    """The members whose last sampled write the source has, or whose log it shares without a sample that differs."""
+    """The names of the members whose samples give no reason to compare all their keys."""
 
     def is_source(self, position: DataPosition) -> bool:
         return position.name == self.source.name
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
+        """Whether this estimate must be checked by comparing all of the member's keys."""
         if not position.has_applied_writes:
             return False  # its db file has no key to lose
         if position.is_reported or self.source.is_reported:
@@ -74,6 +78,7 @@ class KeptLog(Kept):
         return self.samples.get(position.name, Match.SAME)
 
     def lacks(self, position: DataPosition) -> Loss | None:
+        """Return the member's lost writes; None if none are known."""
         source = self.source
         if self.history(position) is Match.DIFFERENT:
             return whole_history(position)
@@ -101,11 +106,13 @@ class KeptLog(Kept):
         return is_reported and position.end > self.source.end
 
     def follows(self, position: DataPosition) -> bool:
+        """Whether the kept data will also get the writes that the member accepts from now on."""
         if self.follows_newest:
             return not position.cluster_id or self._is_related(position)  # without a log, it has no cluster ID
         return self.follows_source and position.name == self.source.name
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         return covers_newest([self.source, *filter(self._is_related, positions)])
 
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:

@@ -1,7 +1,14 @@
-"""`KeptSnapshot`: what the members lose if a new cluster is made from a snapshot. It reads nothing.
+"""`KeptSnapshot`: estimates what each member loses if a new cluster is made from a snapshot. It reads nothing.
 
-`Kept` describes the methods. The `mark` is the journal's summary of the snapshot. *Salvaged* data is a snapshot that
-balsadm has made of a member's damaged files; it is *partial* if some writes could not be saved.
+A restore asks this before it discards the members' data. For a snapshot at revision 100:
+
+    the member                                                 history     loses
+    is at 120, and has the snapshot's last write               SAME        revisions 101 to 120
+    is at 120, and has another write at 100                    DIFFERENT   all its writes
+    is at 90, and its log agrees with the member in row one    SAME        no revision
+
+A `position` is what one member's files show. The `mark` is the journal's summary of the snapshot. A *salvaged* snapshot
+was made of a member's damaged files: it either `has_all_of` that member, or `is_partial`.
 """
 
 from __future__ import annotations
@@ -30,12 +37,13 @@ class KeptSnapshot(Kept):
 
     mark: SnapshotMark
     verdicts: Sequence[tuple[DataPosition, Match]]
-    """Each examined member, with the result of `continues_snapshot`."""
+    """Whether each member has the snapshot's last write. The methods accept only the positions listed here."""
 
     def is_source(self, position: DataPosition) -> bool:
         return self.mark.has_all_of(position)
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
+        """Whether this estimate must be checked by comparing all of the member's keys."""
         return position.has_known_revision and self.history(position) is not Match.SAME
 
     def history(self, position: DataPosition) -> Match:
@@ -52,8 +60,10 @@ class KeptSnapshot(Kept):
         is_refuted = by_last_row is Match.DIFFERENT and position.db_revision >= self.mark.revision
         if is_refuted or not position.has_log:
             return own
+        return self._best_verdict_among_peers(position, own)
 
-        # Take the best verdict among the members whose logs agree with its own.
+    def _best_verdict_among_peers(self, position: DataPosition, own: Match) -> Match:
+        """Combine a member's own verdict with those of the members whose logs agree with its log."""
         verdicts = {own}
         for other, verdict in self.verdicts:
             if other.has_log and has_same_history(other, position):
@@ -63,6 +73,7 @@ class KeptSnapshot(Kept):
         return Match.UNKNOWN if Match.UNKNOWN in verdicts else Match.DIFFERENT
 
     def lacks(self, position: DataPosition) -> Loss | None:
+        """Return the member's lost writes; None if none are known."""
         if not position.has_known_revision or self.mark.has_all_of(position):
             return None
         if self.history(position) is Match.DIFFERENT:
@@ -74,9 +85,10 @@ class KeptSnapshot(Kept):
         return loss
 
     def covers_only_keys(self, position: DataPosition) -> bool:
-        return self.history(position) is not Match.DIFFERENT and Match.UNKNOWN in self._compare_auth_and_leases(
-            position
-        )
+        """Whether `lacks` may omit changes to users, roles and leases, because they could not be compared."""
+        if self.history(position) is Match.DIFFERENT:  # everything is already stated as lost
+            return False
+        return Match.UNKNOWN in self._compare_auth_and_leases(position)
 
     def _compare_auth_and_leases(self, position: DataPosition) -> tuple[Match, Match]:
         """Return the verdicts on the member's users and roles, and on its leases."""
@@ -91,14 +103,17 @@ class KeptSnapshot(Kept):
         return compare_auth(mark, position), compare_leases(mark, position)
 
     def follows(self, position: DataPosition) -> bool:
+        """Whether the kept data will also get the writes that the member accepts from now on."""
         return False
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
             return True  # the only member was salvaged without a loss
         return not self.mark.is_partial and covers_newest(list(filter(self.can_compare, positions)))
 
     def can_compare(self, position: DataPosition) -> bool:
+        """Whether enough is readable for `lacks` to find all of the member's lost writes."""
         if not position.has_log or self.mark.is_partial:
             return False
         if position.has_known_revision:

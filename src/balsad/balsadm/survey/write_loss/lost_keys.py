@@ -36,6 +36,7 @@ def loses_keys(kept: Kept, position: DataPosition) -> bool:
 def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
     """List the keys that are lost with a group, given the comparison of its first member with the kept data.
 
+    The other members of the `group` are earlier states of the first, and lose no more than it does.
     `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
@@ -69,7 +70,7 @@ def _keys_prove_lost_writes(kept: Kept, member: DataPosition, theirs: Side, *, i
         return False
     if theirs.own or theirs.further:  # it has new keys, or newer versions
         return True
-    if loses_keys(kept, member):
+    if loses_keys(kept, member):  # the estimate has seen a write, such as a deletion
         return True
     # It only lacks keys, or has other values. In a corrupt member, that is the damage and no write.
     return not is_corrupt

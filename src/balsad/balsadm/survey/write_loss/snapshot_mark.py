@@ -24,15 +24,16 @@ class SnapshotMark:
     revision: int = 0
     member_ids: tuple[str, ...] = ()
     last_row: str = ""
-    """The key of its newest row in the bucket `key`, in hexadecimal."""
+    """The key of its newest row in the bucket `key`, in hexadecimal; empty if it has no rows."""
     last_row_crc: int = 0
     is_partial: bool = False
     """Whether it was salvaged, and may lack writes below its revision."""
     salvaged_from: str = ""
-    """The fingerprint of the files that it was salvaged from."""
+    """The fingerprint of the files that it was salvaged from; empty for an ordinary snapshot."""
     state: StateMark = field(default_factory=StateMark)
+    """Digests of its users, roles and leases."""
     earlier: tuple[tuple[str, str], ...] = ()
-    """The members that lag behind it, by `write_mark`: SAME if it has their last write, UNKNOWN if only others."""
+    """(`write_mark`, `Match`) of each lagging member: SAME if it has the member's last write, UNKNOWN if older ones."""
 
     @property
     def last_row_revision(self) -> int:
@@ -85,7 +86,7 @@ def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
     kept, own = mark.state, position.state
     if not kept.is_auth_known or not own.is_auth_known:
         return Match.UNKNOWN
-    if own.has_pending_auth:
+    if own.has_pending_auth:  # its log has a change that the digest does not cover
         return Match.DIFFERENT
     is_behind = own.auth_revision < kept.auth_revision and position.revision <= mark.revision
     return Match.SAME if own.auth_digest == kept.auth_digest or is_behind else Match.DIFFERENT
@@ -98,4 +99,5 @@ def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
         return Match.UNKNOWN
     if kept.lease_digest != own.lease_digest:
         return Match.DIFFERENT
-    return Match.UNKNOWN if own.lease_digest == MANY else Match.SAME
+    has_too_many_to_compare = own.lease_digest == MANY
+    return Match.UNKNOWN if has_too_many_to_compare else Match.SAME
