@@ -116,3 +116,22 @@ def test_a_journal_of_an_endpoint_is_found_by_the_local_member(title, ssh, peer_
     repair, _ = find_open_repair("local", ["http://127.0.0.1:2380"])
 
     assert (repair is not None) is is_found
+
+
+@pytest.mark.parametrize(
+    ("states", "unreadable", "started"),
+    [
+        (("long", "short", "short"), ["m3"], ("m1", "m3")),
+        (("short", "short", "long"), ["m3"], ("m1", "m3")),
+        (("short", "short", "long"), ["m2", "m3"], ("m1", "m2", "m3")),
+        (("long", "short", "short", "short", "short"), ["m5"], ("m1", "m2", "m5")),
+        (("up", "up", "short"), ["m3"], ("m3",)),
+    ],
+)
+def test_a_start_allows_for_an_unreadable_log_being_the_shortest_or_the_longest(states, unreadable, started):
+    facts = survey(*states)
+    for member in facts.members:
+        if member.name in unreadable:
+            facts = with_host(facts, member, replace(member.host, log_index=None, unread_files=TIMED_OUT))
+
+    assert situations(facts)[0].action.members == started

@@ -134,19 +134,32 @@ def _first_to_start(case: Case) -> list[MemberFacts]:
     Members that were rolled back to an older copy must not elect a leader without the one that has more. So until there
     is a leader, fewer than a quorum of the voters with shorter logs may run.
 
-    Example: the logs of n1, n2 and n3 end at 900, 500 and 500. n1 and n2 are started, so only n1 can win the election.
+        the logs of n1, n2, n3 end at    started now
+        900, 500, 500                    n1 and n2, so only n1 can win the election
+        900, 500, unreadable             n1 and n3: the longer of their logs wins
+        500, 500, unreadable             n1 and n3, likewise
+        500, unreadable, unreadable      all: nothing shows which of them could be left out
+
+    `recover` then surveys again, and starts the rest.
     """
     startable, running = case.having(*STARTABLE), case.having(*RUNNING)
-    if case.facts.has_quorum:
+    with_data = [*running, *startable, *case.having(Condition.BLOCKED)]
+    log_ends = {member.name: member.last_index for member in with_data if member.last_index is not None}
+    if case.facts.has_quorum or not log_ends:
         return startable
 
-    with_data = [*running, *startable, *case.having(Condition.BLOCKED)]
-    indexes = [member.last_index for member in with_data if member.last_index is not None]
-    behind = []
-    for member in [*running, *startable]:  # those that run already use up the allowed number first
-        if not member.is_learner and member.last_index is not None and member.last_index < max(indexes):
-            behind.append(member)
-    held_back = behind[case.quorum - 1 :]
+    voters = [member for member in [*running, *startable] if not member.is_learner]
+    known = [member for member in voters if member.name in log_ends]
+    longest = [member for member in known if log_ends[member.name] == max(log_ends.values())]
+    shorter = [member for member in known if member not in longest]
+    unreadable = [member for member in voters if member not in known and member.host.unread_files is not None]
+
+    # An unreadable log may be the shortest or the longest, so only one of the longest known logs is exempt then.
+    maybe_behind = [*unreadable, *longest[1:], *shorter] if unreadable else shorter
+    running_first = sorted(maybe_behind, key=lambda member: member not in running)  # they cannot be held back
+    held_back = running_first[case.quorum - 1 :]
+    if not shorter:  # the known logs agree, so an unreadable one may be the only one that has more
+        held_back = [member for member in held_back if member not in unreadable]
     return [member for member in startable if member not in held_back]
 
 
