@@ -1,4 +1,13 @@
-"""Builds the facts that need no visit to a host: from this machine's records, the members' API and Kubernetes."""
+"""Builds the facts that need no visit to a host: from this machine's records, the members' API and Kubernetes.
+
+`cluster_survey.py` calls `facts_from_probes` after it has probed the members. That adds what their statuses hide:
+
+    missing_members   members of the cluster file that `etcd --force-new-cluster` has dropped
+    removed_here      this machine's member has data, but is no longer listed
+    rivals            running servers that belong to this cluster, but have a history of their own
+
+With any of these, the cluster is not called healthy. A reading that fails is added to `Facts.unread`.
+"""
 
 from __future__ import annotations
 
@@ -92,10 +101,7 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     facts = replace(facts, removed_here=_removed_local_member(session, facts))
 
     if facts.responding:
-        # A former host that is off would delay every `status`. But a single member is what most fixes by hand leave.
-        must_be_quick = depth is Depth.FAILED_HOSTS
-        asks_former = not must_be_quick or len(members) == 1
-        facts = with_rivals(facts, session, asks_former=asks_former)
+        facts = with_rivals(facts, session, asks_former=_should_ask_former_members(depth, members))
     if depth.is_thorough:
         facts = with_revision_gaps(facts, session, members)
     if facts.missing_members or facts.rivals or facts.removed_here:
@@ -103,8 +109,15 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     return _with_replicas(sources, facts)
 
 
+def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) -> bool:
+    """Whether to look for rivals at former addresses. A host that is off would delay every `status`."""
+    is_status_command = depth is Depth.FAILED_HOSTS
+    may_follow_manual_fix = len(members) == 1  # most of them leave a single member
+    return not is_status_command or may_follow_manual_fix
+
+
 def _describe_members(session: ClusterSession, statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
-    """Convert the probes, mark the zombies, and make the names unique."""
+    """Convert the probes, mark the zombies (removed members that are listed again), and make the names unique."""
     members = members_of(statuses)
     zombie_ids = {f"{zombie.member.ID:x}" for zombie in find_zombies(statuses, session.recorded)}
     names = [member.name for member in members if member.id not in zombie_ids]

@@ -6,6 +6,7 @@
     hosts     visited all at once and under one deadline: only if the API shows a problem, or if `Depth` asks for it
     copies    of the data, wherever they are: only in a thorough survey
 
+`status`, `doctor`, `recover` and the guard call `take_survey`. That of `doctor` or of a repair is thorough.
 A cluster that is down is a result, not an error. `situations.py` decides what the result means.
 
 A survey changes nothing in the cluster, but it does change its session: that may get a login (`probe_endpoints`), and
@@ -44,7 +45,7 @@ class ClusterSurvey:
     failure: Problem | None = None
     """Why no endpoint supplied the member list. `members` then come from the hosts or from the record."""
     visits: Mapping[str, Visit] = field(default_factory=dict)
-    """By member name."""
+    """By member name. A member whose host was not selected for a visit is absent."""
 
 
 def take_survey(sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None) -> ClusterSurvey:
@@ -55,7 +56,7 @@ def take_survey(sources: Sources, depth: Depth, new_addresses: Mapping[str, str]
     survey = survey_members(sources, depth, new_addresses)
     if not depth.is_thorough or not survey.facts.members:
         return survey
-    if survey.facts.repair is not None:  # no other data can be chosen until it has ended
+    if survey.facts.repair is not None:  # no other data can be chosen while an operation is unfinished
         return survey
     # Code for hosts is imported late in this module, so that `status` of a healthy cluster starts quickly.
     from balsad.balsadm.hosts.survey_cache import surveying_once
@@ -81,7 +82,8 @@ def survey_members(
     may_prompt = depth is Depth.REPAIR and _is_worth_a_password(sources, members, all_serve=all_serve)
     with visiting_hosts(depth, may_prompt=may_prompt) as renew_deadline:
         if failure is not None and may_find_members_elsewhere(failure):
-            members, failure = probe_known(session, find_members(sources, depth, skipped), failure)
+            known = find_members(sources, depth, skipped)
+            members, failure = probe_known(session, known, failure)  # no failure if one of them supplies the list
         facts = facts_from_probes(sources, members, depth)
         renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, skipped)

@@ -1,4 +1,8 @@
-"""Visits the members' hosts, all at once. `examiner.py` does each visit, and `cross_checks.py` the tests after it."""
+"""Visits the members' hosts, all at once. `examiner.py` does each visit, and `cross_checks.py` the tests after it.
+
+`cluster_survey.py` calls it after the probes. `doctor` and repairs visit every host. Other commands visit only those
+of the members that do not serve, unless one of them is cut off from a cluster that has a quorum.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,10 @@ def visit_hosts(
     new_addresses: Mapping[str, str],
     skipped: Collection[str],
 ) -> dict[str, Visit]:
-    """Visit the hosts that this depth needs. Returns the visits by member name."""
+    """Visit the hosts that this depth needs. Returns the visits by member name.
+
+    `new_addresses` is `--address`, by member name. The hosts of the `skipped` members are not contacted.
+    """
     session = sources.session
     members = [member for member in facts.members if not member.is_zombie and member.name not in skipped]
     failing = [member for member in members if not member.health.is_serving]
@@ -44,10 +51,10 @@ def visit_hosts(
     if facts.responding or not searches_hosts(session, depth):  # otherwise `find_members` has announced them
         announce_visits(sources, depth, [member.peer_urls[0] for member in failing if member.peer_urls])
 
-    cluster_id = statuses[0].cluster_id if statuses else 0
+    cluster_id = statuses[0].cluster_id if statuses else 0  # without members, no data is checked
     data_check = DataCheck(output=sources.output, depth=depth, cluster_id=cluster_id, has_quorum=facts.has_quorum)
     examiner = HostExaminer(texts=sources.output.text, depth=depth, facts=facts, data_check=data_check)
-    with surveying_once():
+    with surveying_once():  # caches what is installed on each host
         results = on_all(selected, lambda member: _visit(session, examiner, member, new_addresses))
     visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
 
@@ -74,7 +81,7 @@ def _visit(
         settings["endpoints"] = member.endpoint
 
     visit = examiner.visit(replace(member, name=name), settings, has_new_address=bool(new_address))
-    if visit.start:
+    if visit.start:  # a distribution's own start command
         return visit
     runs = visit.evidence.is_running or member.health is Health.HUNG or member.health.is_running
     return replace(visit, start=start_of(visit.installation, settings, runs=runs))

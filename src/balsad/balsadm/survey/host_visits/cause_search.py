@@ -1,8 +1,12 @@
-"""Looks for the cause outside its data that keeps a member from serving. The first one that is observed is reported.
+"""Looks for the cause outside its data (an `Obstacle`) that keeps a member from serving.
 
-any member       a full disk; a WAL in another directory
-a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program, a wrong peer URL
-a running one    a wrong peer URL, a wrong client URL, the limit of connections
+`examiner.py` calls it after `data_check.py` has set `evidence.data`. The first cause that is observed is reported:
+
+    any member       a full disk; a WAL in another directory
+    a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program, a wrong peer URL
+    a running one    a wrong peer URL, a wrong client URL, the limit of connections
+
+A pod is not tested, and a member of a distribution such as k3s only for a full disk.
 """
 
 from __future__ import annotations
@@ -31,7 +35,7 @@ class CauseSearch:
     installation: Installation
     evidence: HostEvidence
     message_id: str
-    """The last error that the member has logged, as an ID from `survey/logs/messages.py`."""
+    """The last error that the member has logged, as an ID from `survey/logs/messages.py`; empty if none is known."""
     has_quorum: bool
 
     def run(self) -> HostEvidence:

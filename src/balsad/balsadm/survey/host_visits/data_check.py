@@ -1,6 +1,7 @@
 """Determines whether a member's files are present, intact and its own. All methods raise Problem.
 
-The result is `HostEvidence.data`:
+`examiner.py` calls `check_stopped` or `check_running` for a member that does not serve. Only `doctor` and repairs
+read the files (`depth.is_thorough`). The result is `HostEvidence.data`:
 
     MISSING    the data directory is empty
     DAMAGED    the WAL or the db file is unreadable or absent, or etcd has logged that it is
@@ -75,7 +76,7 @@ class DataCheck:
 
     def check_running(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
         """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
-        is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)
+        is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)  # its API already shows wrong data
         if is_explained or not self.depth.is_thorough or host.pod:
             return evidence
         try:
@@ -85,12 +86,17 @@ class DataCheck:
 
         if read.data_of:  # with another server's data, it never follows the leader
             return replace(read, data=DataState.OUTDATED)
-        # Without a WAL it tries to join, which needs a quorum and an empty db file.
-        can_join = self.has_quorum and (read.revision is None or read.has_empty_store)
-        if read.lacks_log and not can_join and not member.responds:
+        if self._is_stuck_without_wal(read, member):
             return read
         # Keep the revision and the index, but no verdict: the files may have changed while they were read.
         return replace(read, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
+
+    def _is_stuck_without_wal(self, evidence: HostEvidence, member: MemberFacts) -> bool:
+        """Whether a process without a WAL cannot get one. It tries to join, which needs a quorum and no old keys."""
+        if not evidence.lacks_log or member.responds:
+            return False
+        has_old_keys = evidence.revision is not None and not evidence.has_empty_store
+        return has_old_keys or not self.has_quorum
 
     def _read_volume(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
         """Read a pod's files through a helper pod."""
@@ -135,7 +141,7 @@ class DataCheck:
             evidence,
             data=DataState.PRESENT,
             position=position,
-            revision=position.db_revision or None,
+            revision=position.db_revision or None,  # `DataPosition` has 0 for what it could not read
             log_index=position.index or None,
             has_served=any(listed.id == owner_id and listed.client_urls for listed in position.members),
         )

@@ -1,5 +1,6 @@
 """Examines the host of one member: how it is installed, why it does not run, and what its data is. Changes nothing.
 
+`all_hosts.py` calls `HostExaminer.visit` for several members in parallel, after their API was probed (`member.health`).
 A visit finds the member's installation (its unit, container or pod, with the settings), and then takes one path:
 
     no installation is confirmed   `_examine_unconfirmed`   why not
@@ -105,10 +106,7 @@ class HostExaminer:
 
         if installation.problem is not None:
             return self._examine_unconfirmed(member, installation, installation.problem)
-        if member.health is Health.HEALTHY:
-            return self._examine_serving(installation)
-        # The probes assume that such a member serves, as behind a firewall. Only its host can disprove that.
-        if member.health is Health.UNREACHABLE and not is_known_to_be_stopped(installation):
+        if _counts_as_serving(member, installation):
             return self._examine_serving(installation)
         return self._examine_failing(member, installation)
 
@@ -135,7 +133,8 @@ class HostExaminer:
         """Look for the faults that a member does not show until its next start or its next large write."""
         host = installation.host
         visit = Visit(evidence=replace(_read_settings(installation), is_running=True), installation=installation)
-        if not self.depth.is_thorough or host.pod or installation.server is None:
+        reads_files = self.depth.is_thorough and not host.pod and installation.server is not None
+        if not reads_files:
             return visit
         visit = visit.with_evidence(
             deleted_path=_find_deleted_file(installation), full_disk=obstacles.full_disk(host, obstacles.GROWTH_BYTES)
@@ -191,6 +190,13 @@ class HostExaminer:
         if is_about_other_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
             return replace(diagnosis, log_line="", message_id="")
         return diagnosis
+
+
+def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
+    """Whether the member is healthy, or seems to be behind a firewall and its host does not disprove that."""
+    if member.health is Health.UNREACHABLE:
+        return not is_known_to_be_stopped(installation)
+    return member.health is Health.HEALTHY
 
 
 def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Visit:

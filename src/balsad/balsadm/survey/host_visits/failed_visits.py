@@ -1,4 +1,13 @@
-"""Turns the problem that has ended a visit into evidence: is the host off, closed to us, blank or only unclear?"""
+"""Turns the problem that has ended a visit into evidence: is the host off, closed to us, blank or only unclear?
+
+`examiner.py` calls it. The result, `HostEvidence.access`, decides whether the operator is asked if the host is lost:
+
+    NOT_VISITED            this survey may not contact the host
+    UNREACHABLE            ssh gets no response
+    DENIED, CHANGED_KEY    ssh or sudo is refused, or this machine has no ssh client
+    BLANK                  the host has no etcd
+    UNCLEAR                anything else, and every failure with a pod
+"""
 
 from __future__ import annotations
 

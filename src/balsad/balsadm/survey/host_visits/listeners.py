@@ -1,4 +1,11 @@
-"""Tests whether a member can listen, and does listen, where its peers and clients expect it. Raises Problem."""
+"""Tests whether a member can listen, and does listen, where its peers and clients expect it. Raises Problem.
+
+`cause_search.py` runs these independent tests for a member that does not serve. Each returns the cause with a command
+for the operator (an `Obstacle`), or None if it proves no fault. `member` has the URLs in the cluster's member list, and
+`installation.server` has the settings on the host, if they were found.
+
+Example: the list has https://10.0.0.1:2380, but `listen-peer-urls` is https://127.0.0.1:2380.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +47,7 @@ def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
 
 
 def other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
-    """Describe settings that listen at an address of another host."""
+    """Describe settings that listen at an address of another host. Call it only if `addresses_if_moved` found any."""
     server, host = installation.server, installation.host
     assert server is not None
     listened = ", ".join(_external_listen_addresses(server))
@@ -122,6 +129,7 @@ def unserved_peer_url(member: MemberFacts, installation: Installation, *, is_run
     if not is_running and url in server.peer_urls:  # a proxy may refuse connections while the member is stopped
         return None
     own_ports = {port for _, port in listen_addresses(server)}
+    # Something other than the member accepts connections at the listed URL.
     has_proxy = _port_of(url) not in own_ports and machine_of(host).can_connect(url)
     if has_proxy:
         return None

@@ -1,4 +1,8 @@
-"""The members of a cluster with their hosts and servers. Works while no member responds."""
+"""The members of a cluster with their hosts and servers. Works while no member responds.
+
+These are independent helpers for the commands that work on the members' hosts. An `Installation` is a member's unit,
+container or pod, with its settings. The roster is the member list from the API or, failing that, from the files.
+"""
 
 from __future__ import annotations
 
@@ -37,7 +41,7 @@ def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[Kn
     endpoints = session.connection.endpoints
     roster = take_roster(session, cluster)
     if live := newest(roster.responses, roster.membership.cluster_id):
-        session.check_cluster(live.cluster_id)
+        session.check_cluster(live.cluster_id)  # raises if the cluster file has another ID
     if roster.membership.members:
         # An unreachable host may have a member too, so an operation must not overlook it.
         unexamined = [member for member, _ in roster.unexamined if member.peer_urls]

@@ -59,6 +59,8 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     missing = _name_missing(removed, extra_names, extra_endpoints)
     if not missing:
         return None
+    # The finding offers two ways out: add the first member again, or keep only the working endpoints in the file.
+    # Without a record, the operator must fill in NAME and URL.
     name, peer_url = (removed[0].name, removed[0].peer_urls[0]) if removed else ("NAME", "URL")
     remedy = RecoverMember(name, peer_url).line
     kept = [url for url in config.endpoints if url not in extra_endpoints] or [member.endpoint for member in members]

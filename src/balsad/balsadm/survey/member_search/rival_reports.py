@@ -45,13 +45,13 @@ def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequenc
         if (displaced := _displaced_member(report, facts)) is not None:
             stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
             members[facts.members.index(displaced)] = replace(displaced, stranger=stranger)
-    for known in facts.rivals:
+    for known in facts.rivals:  # those that were found earlier stay as they are
         rivals[known.name] = known
     return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
 
 
 def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Rival | None:
-    """Apply the three tests at the top."""
+    """Apply the three tests at the top. `named` or `nameless` is the member at whose address the server runs."""
     named = next((member for member in facts.members if member.endpoint == report.endpoint), None)
     nameless = _displaced_member(report, facts)
     our_peer_urls = [url for member in facts.members for url in member.peer_urls]
@@ -59,20 +59,19 @@ def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Riv
     is_set_up_here = report.endpoint in related
     is_other_cluster = _is_other_cluster(report, facts)
     is_fork = not is_other_cluster and _has_split_off(report, facts)
-    # It belongs here.
-    if not (shares_address or is_set_up_here or is_fork):
+    belongs_here = shares_address or is_set_up_here or is_fork
+    if not belongs_here:
         return None
 
-    # It is separate.
     is_twin = _is_twin(report, facts)
-    if not (is_other_cluster or is_twin or is_fork):
+    is_separate = is_other_cluster or is_twin or is_fork
+    if not is_separate:
         return None
 
-    # It matters. An empty server does only if it has a leader, and clients may take it for this cluster.
-    if report.revision <= EMPTY_REVISION:
-        if named is not None or nameless is not None:
-            return None  # it is a member without data
-        if not report.leader_id or not (is_twin or is_set_up_here):
+    if report.revision <= EMPTY_REVISION:  # it has no writes
+        is_member_without_data = named is not None or nameless is not None  # another rule repairs that
+        may_get_our_writes = bool(report.leader_id) and (is_twin or is_set_up_here)
+        if is_member_without_data or not may_get_our_writes:
             return None
 
     return Rival(
@@ -87,6 +86,7 @@ def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Riv
 
 
 def _identify_as(report: ServerReport, member: MemberFacts) -> Occupant:
+    """Compare the server's IDs with those of a member. The member must respond, or it has no `cluster_id`."""
     return identify(report.id, ServerId(int(member.cluster_id, 16), int(member.id, 16)))
 
 

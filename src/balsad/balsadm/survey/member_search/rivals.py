@@ -22,6 +22,7 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 
 _RECORDS_ASKED: Final = 3
+"""How many of the last recorded member lists supply former addresses."""
 
 
 def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, related: Sequence[str] = ()) -> Facts:
@@ -40,11 +41,12 @@ def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, rel
     reports = [result for result in results.values() if isinstance(result, ServerReport)]
 
     # A server that lists this machine's member belongs here, even if that member's own data has forgotten it.
-    detected = session.connection.detected
+    detected = session.connection.detected  # this machine's member, if the cluster was found through it
     if detected is not None:
         related = [*related, *(report.endpoint for report in reports if report.member_at(detected.peer_urls))]
     facts = with_reports(facts, reports, related)
 
+    # A configured endpoint that leads to no rival is recorded with its cluster ID, or as unread, for the doctor.
     rival_endpoints = {rival.endpoint for rival in facts.rivals}
     cluster_ids, unread = {}, list(facts.unread)
     for url in unexplained:

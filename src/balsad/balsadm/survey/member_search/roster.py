@@ -1,12 +1,15 @@
-"""`take_roster`: the one answer to "who are the members?", from evidence. It works while no member responds.
+"""`take_roster` determines who the members of a cluster are, also while none of them responds.
 
-    leads       the cluster file's endpoints and hosts, the recorded members, and every member that evidence names
-    evidence    the member list that a member reports or, unless the cluster serves, the one in its own files
-    cluster     the one with the cluster file's `id`; else the one that most members in the cluster file belong to
-    members     the newest list of that cluster, and whatever else holds writes at one of its addresses
+Repairs call it to learn which hosts they must change, and a survey calls it if no endpoint supplies the member list.
+It takes the first of these that yields members:
 
-A lead is a name or an address at which a member may be. The record is the member list as balsadm has last seen it.
-The record adds places to look, and members that the evidence is too old to know. It never removes a member.
+    1. the list that a serving cluster reports
+    2. the newest list in the responses and in the files on the hosts, completed from the record
+    3. the same, starting from the list in the files of this machine's member
+    4. a list that can be salvaged from damaged files
+
+The record is the member list as balsadm has last seen it. It adds those that the files are too old to know.
+The evidence is all that the search has found so far: each call of a `RosterSearch` adds to its `evidence` in place.
 """
 
 from __future__ import annotations
@@ -29,6 +32,8 @@ from balsad.balsadm.survey.member_search.roster_search import RosterSearch
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Roster:
+    """The result. `unstarted`, `unexamined` and `declared_gone` are filled only if the hosts supplied the list."""
+
     membership: Membership = field(default_factory=Membership)
     """The members that have started at least once; none if there is no evidence and no record."""
     unstarted: Sequence[KnownMember] = ()
@@ -42,7 +47,7 @@ class Roster:
     declared_gone: Sequence[KnownMember] = ()
     """Such hosts that the operator has declared lost."""
     rival_id: str = ""
-    """Another cluster for which there is as much evidence."""
+    """The ID of another cluster for which there is as much evidence; empty if there is none."""
     in_use: Sequence[MemberHost] = ()
     """Running members that give no evidence, because they do not respond and their files are in use."""
 

@@ -8,6 +8,9 @@ that have restarted empty. The cluster with the highest `_Support` is selected. 
     the same, but B's files have no writes                                 A
     no ID; n1 is alone in A, n2 is alone in B, and both have writes        one of them, tied with the other
     the cluster file and the record have A's ID; only B is found           none: B has taken over the addresses
+
+`roster.py` calls it during and after the search. The record is the member list as balsadm has last seen it.
+Data `is_exact` if it is known to be that of the member which was looked for, and not only a match by name or port.
 """
 
 from __future__ import annotations
@@ -25,8 +28,9 @@ class _Support(NamedTuple):
     is_identified: bool
     """Whether the record or a server shows it, and not only data that may be a neighbour's."""
     has_writes: bool
-    """False if its members have restarted empty."""
+    """False if its members have restarted empty. True if none of its files were read."""
     servers_in_cluster_file: int
+    """How many of its `servers` were found at an endpoint or a host that the cluster file names."""
     servers: int
     rebuilt_at: int
     """The revision at which balsadm has rebuilt it, or 0. The replaced cluster may survive on a removed member."""
@@ -89,7 +93,7 @@ def _support(evidence: RosterEvidence, cluster_id: str) -> _Support:
     server_ids, ids_in_file = set(), set()
     for response in evidence.responses:
         if response.cluster_id == cluster_id:
-            server_ids.add(response.told_by)
+            server_ids.add(response.told_by)  # the ID of the server that has responded
             if response.source in evidence.endpoints:
                 ids_in_file.add(response.told_by)
     directories = evidence.intact_data(cluster_id)

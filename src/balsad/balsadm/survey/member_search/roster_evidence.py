@@ -1,6 +1,9 @@
 """What the search for the members has found: the servers' responses, and the data directories on the hosts.
 
 Only `roster_search.py` writes it. The evidence may be of several clusters, among which `roster_cluster.py` selects.
+
+A lead is a name or an address at which the search has looked for a member. The record is the member list as balsadm
+has last seen it. Cluster IDs and member IDs are hexadecimal.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ class FoundData:
     def membership(self) -> Membership:
         """The member list in its files, with the index from which on that list is known to be unchanged."""
         position = self.position
-        index = max(position.begins, position.changed)
+        index = max(position.begins, position.changed)  # the start of the log, or its last membership change
         return Membership(cluster_id=self.cluster_id, index=index, members=position.members, source=self.host.name)
 
 
@@ -49,12 +52,13 @@ class RosterEvidence:
     host_names: tuple[str, ...]
     """The names in the cluster file's `hosts`."""
     wanted_id: str
-    """The cluster file's `id`, if it has one."""
+    """The cluster file's `id`; empty if it has none."""
     saved_record: Membership
     """The members as balsadm has last seen them."""
 
     # ---- found by the search
     responses: list[Membership] = field(default_factory=list)
+    """The list of each server that has responded. `source` is its URL, and `told_by` its member ID."""
     data: list[FoundData] = field(default_factory=list)
     unreachable: dict[KnownMember, Problem] = field(default_factory=dict)
     """The leads whose hosts do not respond."""
@@ -103,7 +107,10 @@ class RosterEvidence:
         return [url for url in self.endpoints if not any(has_endpoint(member, url) for member in members)]
 
     def surplus_endpoints(self, members: Sequence[KnownMember]) -> list[str]:
-        """List the endpoints that suggest more members than these."""
+        """List the endpoints that suggest more members than these.
+
+        Example: the only member advertises endpoint A, and B and C do not respond. The result is B and C.
+        """
         member_ids = {member.id for member in members}
         answered = {response.source for response in self.responses if response.told_by in member_ids}
         unexplained = [url for url in self.endpoints_without(members) if url not in answered]

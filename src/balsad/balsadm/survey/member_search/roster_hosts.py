@@ -1,6 +1,7 @@
-"""Reads the files on a host for the roster. Each function returns what it has read, and changes no evidence.
+"""Reads the members' files on a host, to learn the member list of a cluster that does not serve.
 
-A lead is a place at which a member may be; see `roster_leads.py`.
+`roster_search.py` calls `read_host` for each lead: a name or an address at which a member may be. If no list is found,
+`roster.py` calls `salvage_member_list`. Each function returns what it has read, and changes neither host nor evidence.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ def read_host(
         return ReadHost()  # an operation that needs this host reports why it cannot be read
 
     data = [FoundData(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]
-    if is_exact:
+    if is_exact:  # then there is exactly one directory
         name = _installed_name(evidence, lead, installation)
         if name and data[0].position.member_id:
             return ReadHost(data, {data[0].member_id: name})

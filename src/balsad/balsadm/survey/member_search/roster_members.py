@@ -2,6 +2,10 @@
 
 That list, `listed`, may come from a stopped member's files. It then lacks what has happened since: the name of a member
 that has started, or a member that was added. The other lists and balsadm's record of the members fill those gaps.
+
+`roster.py` calls `started_members`, and passes the result to `with_recorded_members`. Example: n1's log ends at index
+50, and lists n1 and a nameless member. The record, from index 80, calls that one n2 and also has n3. The first function
+returns n1 and n2, and the second adds n3.
 """
 
 from __future__ import annotations
@@ -23,17 +27,26 @@ def started_members(evidence: RosterEvidence, listed: Membership) -> list[KnownM
     ids_with_data = {data.member_id for data in evidence.intact_data(listed.cluster_id)}
     responding_ids = {other.told_by for other in lists}
     recorded_ids = {member.id for member in evidence.record.members}
-    confirmed = [member for member in listed.members if member.id in ids_with_data | responding_ids | recorded_ids]
+    existing_ids = ids_with_data | responding_ids | recorded_ids
+    existing = [member for member in listed.members if member.id in existing_ids]
 
     members = []
     for member in listed.members:
-        if member not in confirmed and is_among(member, confirmed):
-            continue  # a restore by etcd 3.4 leaves the old members in the db file, beside the new ones
+        if _is_obsolete_entry(member, existing):
+            continue
         entry = published.get(member.id, member)
         name = member.name or entry.name or evidence.installed_names.get(member.id)
         if name or member.id in ids_with_data:
             members.append(replace(member, name=name or member.id, client_urls=member.client_urls or entry.client_urls))
     return members
+
+
+def _is_obsolete_entry(member: KnownMember, existing: Sequence[KnownMember]) -> bool:
+    """Whether a member that is known to exist has this entry's name or peer URL, under another ID.
+
+    A restore by etcd 3.4 leaves the old members in the db file, beside the new ones.
+    """
+    return member not in existing and is_among(member, existing)
 
 
 def with_recorded_members(

@@ -1,8 +1,13 @@
 """Finds the servers and hosts that are not in the member list, but could keep running beside a rebuilt cluster.
 
-`listed` is the newest member list that was found. A lead is a place at which the search has looked for a member: an
-endpoint (its name is the URL), an entry of a member list (it has an ID), or only a name from the cluster file or the
-settings. Nothing here contacts a host.
+`roster.py` calls it after the search, with `listed`, the newest member list that was found. It contacts no host.
+
+    find_strays             servers that a rebuild must stop, such as one that --force-new-cluster has split off
+    find_unexamined_hosts   unreachable hosts that may have a member which `listed` is too old to name
+    find_declared_gone      such hosts that the operator has given up with `--gone`
+
+A lead is a place at which the search has looked for a member: an endpoint (its name is the URL), an entry of a member
+list (it has an ID), or only a name from the cluster file or the settings.
 """
 
 from __future__ import annotations
@@ -26,13 +31,14 @@ def find_strays(evidence: RosterEvidence, membership: Membership, tied_cluster_i
     servers: list[KnownMember] = []
     for response in evidence.responses:
         if response.cluster_id != membership.cluster_id:
-            servers += (member for member in response.members if member.id == response.told_by)
+            responder_id = response.told_by
+            servers += (member for member in response.members if member.id == responder_id)
 
     our_logs = [data.position for data in evidence.intact_data(membership.cluster_id)]
     for data in evidence.data:
         # --force-new-cluster keeps the cluster ID, so only the logs show it.
         has_split_off = data.position in our_logs and not all(has_same_history(data.position, log) for log in our_logs)
-        if data.is_exact and (has_split_off or data.cluster_id == tied_cluster_id):
+        if data.is_exact and (has_split_off or data.cluster_id == tied_cluster_id):  # inexact data may be a neighbour's
             servers.append(evidence.owner_of(data))
 
     by_name = {server.name: server for server in only_named(servers)}
@@ -48,18 +54,20 @@ def find_unexamined_hosts(
     known_names = {member.name for member in (*members, *former)}
     known_ids = {member.id for member in members}
 
+    # Detected endpoints may come from `initial-cluster`, which still has the members that were removed.
+    ignores_endpoints = is_list_final and session.connection.detected is not None
+
+    def is_unexplained_endpoint(url: str) -> bool:
+        return url in evidence.surplus_endpoints(members) and not any(has_endpoint(old, url) for old in former)
+
     unexamined = []
     for lead, problem in evidence.unreachable.items():
         if lead.name in evidence.endpoints:
-            url = lead.name
-            if is_list_final and session.connection.detected is not None:
-                continue  # it may come from `initial-cluster`, which still has the members that were removed
-            # Neither a member nor a former one explains this endpoint.
-            if url in evidence.surplus_endpoints(members) and not any(has_endpoint(old, url) for old in former):
-                unexamined.append((replace(lead, name=hostname_of(url)), problem))
+            if not ignores_endpoints and is_unexplained_endpoint(lead.name):
+                unexamined.append((replace(lead, name=hostname_of(lead.name)), problem))
         elif is_list_final:
             continue  # the logs prove that there is no further member
-        elif lead.id:
+        elif lead.id:  # an entry of a member list
             if lead in listed.members and lead.id not in known_ids:  # it was added, and may have started since
                 unexamined.append((replace(lead, name=lead.name or lead.id), problem))
         elif lead.name not in known_names:  # a host from the cluster file or the settings

@@ -61,8 +61,9 @@ class RosterSearch:
     def ask_servers(self) -> None:
         """Ask the endpoints, and then the members that they list, until no new address turns up."""
         self._ask([*self.evidence.endpoints, *self._session.other_urls])
-        while self._ask(self._member_urls()):
-            pass
+        has_asked_new_address = True
+        while has_asked_new_address:
+            has_asked_new_address = self._ask(self._member_urls())
 
     def is_confirmed_by_quorum(self, listed: Membership) -> bool:
         """Whether this is the list of the right cluster, and that serves. No host needs a visit then."""
@@ -102,7 +103,10 @@ class RosterSearch:
         self._follow_leads()
 
     def adopt_local_list(self) -> None:
-        """Use the list in the files of this machine's member in place of a record. Its members become leads."""
+        """Use the list in the files of this machine's member in place of a record. Its members become leads.
+
+        The cluster must have been found through that member (`connection.detected`).
+        """
         detected = self._session.connection.detected
         assert detected is not None
         self.evidence.local_list = Membership(members=only_named(detected.stored_members))
@@ -133,7 +137,10 @@ class RosterSearch:
             evidence.data.append(FoundData(lead, host, position, is_exact=True))
 
     def _read_rebuilds(self) -> None:
-        """If there are several clusters to select from, read which of them balsadm has built last."""
+        """If there are several clusters to select from, read which of them balsadm has built last.
+
+        Call it after each addition to the evidence, because `newest_list` breaks ties with the result.
+        """
         evidence = self.evidence
         if len(evidence.cluster_ids()) < 2:
             return

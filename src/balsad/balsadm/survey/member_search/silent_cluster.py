@@ -1,4 +1,9 @@
-"""Finds and probes the members of a cluster whose endpoints do not supply the member list."""
+"""Finds and probes the members of a cluster whose endpoints do not supply the member list.
+
+`cluster_survey.py` calls `find_members`, and passes the result to `probe_known`. Example: the only endpoint is n1,
+which is stopped. Its files, or the record (the list that balsadm has last seen), also name n2 and n3. If one of those
+responds, it is added to the session's endpoints, and supplies the current list.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +61,7 @@ def probe_known(
     statuses = session.call(probe_members(session.client, listed, cluster_id, session.timeout_s))
 
     responding_urls = [status.endpoint for status in statuses if status.is_alive]
-    if responding_urls and failure.code != USAGE:
+    if responding_urls and failure.code != USAGE:  # other endpoints do not correct the operator's settings
         session.add_endpoints(responding_urls)
         with suppress(Problem):  # the first failure is reported
             return session.probe(), None

@@ -1,4 +1,15 @@
-"""The facts that the checks work on, as plain values. A fact that could not be gathered is None or missing."""
+"""What is known about a cluster, as immutable values: the input of the doctor's checks and of `situations.py`.
+
+`Facts` is the root, with one `MemberFacts` for each member. It is filled in stages, each of which returns a new copy:
+
+    api_facts.py    the members' statuses            always
+    host_visits/    `MemberFacts.host`               for failed members; in `doctor` and `recover`, for all
+    copies/         the other copies of the data     in `doctor` and `recover`
+    doctor/         hashes, certificates, backups    if a selected check needs them
+
+A field keeps its default if its stage has not run, so an empty one does not prove that there is nothing to find.
+`Facts.unread` lists the readings that have failed. IDs in strings are hexadecimal, and times are Unix times.
+"""
 
 from __future__ import annotations
 
@@ -42,6 +53,7 @@ class MemberFacts:
     endpoint: str = ""
     """The endpoint at which it responded."""
     role: str = "no-answer"
+    """As in `MemberStatus.role`. Use `responds` and `is_foreign` for its two special values."""
     cluster_id: str = ""
     health: Health = Health.DOWN
     is_zombie: bool = False
@@ -57,13 +69,16 @@ class MemberFacts:
 
     # ---- its own status: meaningful only if it `responds`
     leader_id: int = 0
+    """0 if it knows no leader."""
     version: str = ""
     size: int = 0
     in_use: int = 0
+    """How many of the `size` bytes of its db file are not free pages."""
     quota: int = 0
     """Its quota in bytes; 0 if it reports none. The status has it from etcd 3.6 on; the metrics always have it."""
     revision: int = 0
     applied: int = 0
+    """The index of the last Raft entry that it has applied."""
     term: int = 0
     metrics: Metrics | None = None
     clock: tuple[float, float] | None = None
@@ -95,6 +110,7 @@ class MemberFacts:
 
     @property
     def is_hidden(self) -> bool:
+        """Whether it seems to take part in the cluster, and only this machine cannot reach it."""
         return self.health is Health.UNREACHABLE
 
     @property
@@ -121,6 +137,7 @@ class KeyHash:
     revision: int
     hash: int
     compacted: int
+    """Its compaction revision."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,6 +145,7 @@ class Divergence:
     """How a member's data differs from that of the others."""
 
     other: str
+    """The name of a member that has the reference data."""
     revision: int
     is_outvoted: bool
     """Whether a majority has other data. False in a tie, where the leader's hash is the reference."""
@@ -149,6 +167,8 @@ class CertificateFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupFacts:
+    """One stored snapshot: when it was taken, from which member, and its size in bytes."""
+
     taken: float
     state: str
     revision: int = 0
@@ -203,6 +223,7 @@ class Unread:
     """A source of facts that could not be read. It is reported, and the checks that need it find nothing."""
 
     source: str
+    """The kind of reading, such as "hosts" or "backups". `about` is the member, path or URL."""
     about: str
     reason: str
     is_fault: bool = True
@@ -217,6 +238,7 @@ class Facts:
     now: float
     title: str = ""
     recorded_id: str = ""
+    """The cluster ID in the cluster file; empty if it has none."""
     host_names: tuple[str, ...] = ()
     """The names in the cluster file's `hosts`."""
     endpoints: tuple[str, ...] = ()
@@ -231,10 +253,12 @@ class Facts:
     foreign_endpoints: Mapping[str, str] = field(default_factory=dict)
     """Cluster IDs by endpoint, for configured endpoints that no member advertises."""
     rivals: tuple[Rival, ...] = ()
+    """Running servers with a history of their own, as after --force-new-cluster."""
     copies: tuple[DataCopy, ...] = ()
     discarded_writes: Mapping[str, int] = field(default_factory=dict)
     """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False
+    """Whether the search for `copies` has run. Single copies may still be in `unread`."""
     installed: tuple[KnownMember, ...] = ()
     """The servers that are set up for this cluster at peer URLs that its member list lacks.
 
@@ -255,6 +279,7 @@ class Facts:
 
     # ---- mostly from the doctor, for the checks that need it
     has_users: bool | None = None
+    """Whether authentication is enabled; None if unknown."""
     hashes: tuple[KeyHash, ...] = ()
     unknown_hashes: Mapping[str, Unknown] = field(default_factory=dict)
     """By member: why its hash is missing."""
@@ -263,6 +288,7 @@ class Facts:
     """The path of --cacert, and the PEM text of its relevant CAs."""
     has_expired_ca: bool = False
     backups: tuple[BackupFacts, ...] | None = None
+    """None if the backups were not listed; empty if there are none."""
     backup_target: str = ""
     backup_findings: tuple[Finding, ...] = ()
     """What the backup target shows about continuous backup, verification and timelines."""

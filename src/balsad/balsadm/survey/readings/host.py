@@ -1,4 +1,8 @@
-"""What a member's host shows about it, as plain values. `host_visits` gathers them."""
+"""What a member's host shows about it, as plain values. `host_visits` gathers them.
+
+The defaults mean "not observed": `is_running` is also False for a host that was not visited. Test `access` first.
+`Stranger` and `Rival` describe other servers at the members' addresses, as `member_search` finds them.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +73,10 @@ class HostEvidence:
     host: str = ""
     """The host's name in messages."""
     reason: str = ""
-    """Why the host was not examined, why the data is not usable, or the fatal line of the log."""
+    """Why the host was not examined, why the data is not usable, or the fatal line of the log.
+
+    If `access` is UNMANAGED, it is the name of the distribution.
+    """
     command: str = ""
     """A command that would let the examination go further."""
     is_refused: bool = False
@@ -160,13 +167,13 @@ class Rival:
     cluster_id: str
     revision: int
     is_member: bool = False
-    """Whether it also follows this cluster's leader."""
+    """True if it follows our leader, with extra writes in its db file. False if it serves a second cluster."""
     is_apart: bool = False
     """Whether only the settings on the hosts connect it with this cluster's members."""
     is_twin: bool = False
     """Whether it has the same IDs as a member, because both were created alone with etcd's default peer URL."""
     listed_peer_url: str | None = None
-    """The peer URL of the member without a name at whose address it runs."""
+    """The peer URL of the member without a name at whose address it runs; None if there is no such member."""
 
     @property
     def is_empty(self) -> bool:

@@ -1,4 +1,14 @@
-"""Rules for what keeps members from serving although their data may be intact."""
+"""Rules for what keeps members from serving although their data may be intact.
+
+`situations.py` calls each rule with the result of a survey (`Case`), and the rule yields its advice (`Situation`):
+
+    scaled_down        a StatefulSet lacks pods                      `kubectl scale`
+    skipping_members   a member was started without its WAL          stop it
+    blocked            a host shows a cause, such as a full disk     the command for that cause
+    certificates       a certificate is invalid                      `certs renew`
+    stopped            members with data are stopped or hung         start them, in a safe order
+    failing            a member runs, but does not serve             a command that shows why
+"""
 
 from __future__ import annotations
 
@@ -34,7 +44,7 @@ def scaled_down(case: Case) -> Iterator[Situation]:
     """Scale a StatefulSet up again if it has fewer pods than members."""
     for finding in case.facts.replica_findings:
         if finding.id == "scaled-down" and not case.answers.gone:
-            names = str(finding.facts["members"]).split(", ")
+            names = str(finding.facts["members"]).split(", ")  # as `statefulset/replicas.py` has joined them
             yield Situation(SituationId.SCALED_DOWN, tuple(names), finding.remedy)
 
 
@@ -54,7 +64,7 @@ def blocked(case: Case, only: str | None = None) -> Iterator[Situation]:
     commands_by_kind: dict[str, dict[str, str]] = {}
     for member in case.having(Condition.BLOCKED):
         obstacle = member.host.obstacle
-        assert obstacle is not None
+        assert obstacle is not None  # that is what BLOCKED means
         if only is None or obstacle.id == only:
             commands_by_kind.setdefault(obstacle.id, {})[member.name] = obstacle.command
     for by_member in commands_by_kind.values():

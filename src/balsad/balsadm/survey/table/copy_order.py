@@ -1,5 +1,7 @@
 """Which copies of the data still count, and which is advised first.
 
+The search in `copies/` asks which copies count. The rules that offer a choice of data sort them with `ranked`.
+
 A copy that no longer counts is "settled": it blocks nothing, and ranks last. There are two reasons:
 
     declined   other data was chosen, as with `recover --from n1`, or by a later rebuild
@@ -38,17 +40,19 @@ def is_leftover(copy: DataCopy, now: float) -> bool:
 
 def is_outdated(copy: DataCopy, current: CurrentData) -> bool:
     """The rule about age: the copy's last write and the members' data, if any is left, are both over a week old."""
-    return is_leftover(copy, current.now) and (has_old_data(current) or not current.is_member)
+    no_member_has_data = not current.is_member
+    return is_leftover(copy, current.now) and (has_old_data(current) or no_member_has_data)
 
 
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the operator or a repair has chosen against the copy. An unknown revision or time shows no choice."""
     choices = current.choices
-    if copy.mark in choices.marks and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
+    is_declined_individually = copy.mark in choices.marks
+    if is_declined_individually and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
     if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:
         return True  # a rebuild raises the revision above that of all copies which it gives up
-    declined_until = choices.until.get(copy.kind)
+    declined_until = choices.until.get(copy.kind)  # covers all copies of this kind up to that time
     if declined_until is None or not copy.written_at:
         return False
     return copy.written_at <= declined_until
@@ -71,12 +75,14 @@ class _Merit(NamedTuple):
     is_recent: bool
     """False for an old file of another history. After an outage has replaced the members' data, it is not outdated."""
     gained_keys: int
+    """The keys that only this copy has, minus those that only the current data has; 0 if not compared."""
     is_current_history: bool
     """With as many keys on both sides, the current data stays."""
     is_end_of_its_history: bool
     """False if a later copy continues it, as Tuesday's snapshot does Monday's."""
     usable_revisions: int
     preferred_kind: int
+    """Higher for the kinds that `CopyKind` lists first."""
     is_intact: bool
 
 

@@ -68,21 +68,14 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
     """Apply the table at the top. Returns None if the members should be started first."""
     facts, theirs = case.facts, others[0]
     is_ours_first = _can_merge(theirs) or _is_ours_better(facts, ours, theirs)  # a merge keeps our data
-    are_all_files = not any(copy.is_server for copy in others)
-    if is_ours_first and are_all_files and not facts.has_quorum and not case.answers.source:
-        return None  # a start discards no file, and a merge needs a serving cluster
+    if is_ours_first and _can_wait_for_start(case, others):
+        return None
 
     choice = _plain_choice(ours, others, is_ours_first=is_ours_first)
     keep = recover_with("--from", ours.name)
-    go_back = recover_with("--from", theirs.name, "--dry-run")
 
     if theirs.unknown is not None:
-        if theirs.unknown.needs_login:
-            read = recover_with("--user", "root")
-        elif facts.has_quorum:
-            read = command_line("balsadm", "diff", "--from", theirs.name)
-        else:
-            read = go_back  # `diff` needs a serving cluster, but a dry run reads the copy too
+        read = _command_to_read(facts, theirs, needs_login=theirs.unknown.needs_login)
         choice = replace(choice, id=SituationId.UNCOMPARED, command=read, otherwise=keep)
         return choice.with_facts(reason=theirs.unknown.reason)
 
@@ -91,15 +84,36 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
 
     if _can_merge(theirs) and facts.has_quorum:
         merge = command_line("balsadm", "restore", theirs.name, "--merge")
+        go_back = recover_with("--from", theirs.name, "--dry-run")
         choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep, way_back=go_back)
         return choice.with_facts(variant="merge")
 
-    is_one_member = len(others) == 1 and theirs.kind is CopyKind.MEMBER
-    # Either of two clusters can be "ours", depending on the endpoints. `--from` means the same on both sides.
-    are_two_clusters = any(not rival.is_member for rival in facts.rivals)
-    if is_one_member and is_ours_first and facts.has_quorum and not are_two_clusters:
+    if is_ours_first and _is_one_replaceable_member(facts, others):
         return replace(choice, command=RecoverMember(theirs.name, theirs.peer_url).line)
     return choice
+
+
+def _can_wait_for_start(case: Case, others: Sequence[DataCopy]) -> bool:
+    """Whether the cluster is down, and only files compete. A start discards no file, and a merge needs a quorum."""
+    if case.facts.has_quorum or case.answers.source:
+        return False
+    return not any(copy.is_server for copy in others)
+
+
+def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> str:
+    """Return the command that tries a failed comparison again."""
+    if needs_login:
+        return recover_with("--user", "root")
+    if facts.has_quorum:
+        return command_line("balsadm", "diff", "--from", copy.name)
+    return recover_with("--from", copy.name, "--dry-run")  # `diff` needs a serving cluster
+
+
+def _is_one_replaceable_member(facts: Facts, others: Sequence[DataCopy]) -> bool:
+    """Whether the only competing copy is a member, whose data the serving cluster can replace."""
+    if any(not rival.is_member for rival in facts.rivals):
+        return False  # either of two clusters can be "ours", by the endpoints; only `--from` means the same on both
+    return facts.has_quorum and len(others) == 1 and others[0].kind is CopyKind.MEMBER
 
 
 def _plain_choice(ours: DataCopy, others: Sequence[DataCopy], *, is_ours_first: bool) -> Situation:
@@ -164,13 +178,14 @@ def _prerequisites(case: Case, action: RecoveryAction) -> Iterator[Situation]:
     yield from blockers.blocked(case, only="ownership")  # new data gets the owner of the old
     if not isinstance(action, Rebuild):  # a rebuild removes that setting itself
         yield from members.forced(case)
-    elif action.members:
+    elif action.members:  # the rebuild is limited to these servers
         yield from _unexamined_rivals(case, action)
 
 
 def _unexamined_rivals(case: Case, rebuild: Rebuild) -> Iterator[Situation]:
     """Ask for access to a rival whose settings were not read. The rebuild would leave it serving."""
-    included = {entry.partition("=")[0] for entry in rebuild.members}
+    included = {entry.partition("=")[0] for entry in rebuild.members}  # each is NAME=URL
     for rival in case.facts.rivals:
-        if rival.is_apart and not rival.is_twin and rival.name not in included | case.answers.gone:
+        is_at_other_address = rival.is_apart and not rival.is_twin  # a twin has a member's peer URL and IDs
+        if is_at_other_address and rival.name not in included | case.answers.gone:
             yield Situation(SituationId.NO_ACCESS, (rival.name,), ssh_command(hostname_of(rival.endpoint), "true"))

@@ -2,11 +2,13 @@
 
 Example: n3 was restarted with --force-new-cluster and has accepted writes, while n1 and n2 still serve.
 
-    our members        n1 and n2, which have the cluster's current data
-    competing copies   n3, and each stopped server, file or backup that may have writes which n1 and n2 lack
+    competing_copies      n3, and each stopped server, file or backup that may have writes which n1 and n2 lack
+    members_on_our_side   n1 and n2, which have the cluster's current data
+    our_copy              one of those two, to be named in `recover --from`
 
-A competing server that responds, like n3, is a `Rival`. Every survey finds rivals, but only a thorough one fills
-`facts.copies` and compares keys. So a server may be in either list, or in both.
+A rival is a competing server that responds, like n3. Every survey finds rivals, but only `doctor` and repairs fill
+`facts.copies` and compare keys. So a server may be in `facts.rivals`, in `facts.copies`, or in both.
+A divergent member is one whose hash of the keys differs from the most common one.
 """
 
 from __future__ import annotations
@@ -25,12 +27,7 @@ from balsad.balsadm.survey.table.rebuilds import member_copy
 def competing_copies(case: Case) -> list[DataCopy]:
     """List the copies that the operator could prefer to the current data, the best first."""
     facts = case.facts
-    copies: dict[str, DataCopy] = {}
-    for copy in facts.copies:
-        # If a new cluster is needed, `best_source.py` chooses among files and damaged members.
-        is_intact_server = copy.is_server and not copy.is_damaged
-        if copy.is_missed and (case.can_serve or is_intact_server):
-            copies[copy.name] = copy
+    copies = {copy.name: copy for copy in facts.copies if _competes(case, copy)}
     for rival in facts.rivals:
         copies[rival.name] = rival_as_copy(facts, rival)
 
@@ -41,53 +38,88 @@ def competing_copies(case: Case) -> list[DataCopy]:
     return sorted(ranked(copies.values()), key=_urgency)
 
 
+def _competes(case: Case, copy: DataCopy) -> bool:
+    if not copy.is_missed:
+        return False  # the cluster has all its writes, or it is declined, outdated or another cluster's
+    if case.can_serve:
+        return True
+    # A new cluster is needed. `best_source.py` then chooses among the files and the damaged members.
+    return copy.is_server and not copy.is_damaged
+
+
 def _urgency(copy: DataCopy) -> int:
-    """Sort an uncompared server first: it may have the most keys. Such a file is last: no choice discards it."""
+    """The sort key that moves the copies whose comparison has failed to the front or to the end."""
     if copy.unknown is None:
         return 0
-    return -1 if copy.is_server else 1
+    if copy.is_server:
+        return -1  # it may have the most keys
+    return 1  # no choice discards a file
 
 
 def rival_as_copy(facts: Facts, rival: Rival) -> DataCopy:
     """Describe a rival as a copy, with the result of its comparison if the survey has made one."""
-    copy = facts.copy_named(rival.name)
-    # A quick survey, like that of `status`, lists no copies.
-    if copy is None:
-        kind = CopyKind.MEMBER if rival.name in names_of(facts.members) else CopyKind.UNLISTED
-        copy = DataCopy(kind=kind, name=rival.name, relation=Relation.UNKNOWN)
-    # To join, a server whose name is not in the member list needs a peer URL: the one in its own settings or, if
-    # `member add` has already made an entry for its address, that entry's.
-    for server in facts.unlisted_servers:
-        if server.name == rival.name:
-            copy = replace(copy, peer_url=server.peer_urls[0])
-    if rival.listed_peer_url is not None:
-        copy = replace(copy, kind=CopyKind.MEMBER, peer_url=rival.listed_peer_url)
+    copy = facts.copy_named(rival.name) or _uncompared_copy(facts, rival)
+    return replace(
+        _with_url_to_join(copy, facts, rival),
+        relation=_relation_for_ranking(copy, rival),
+        revision=rival.revision,
+        is_running=True,
+    )
+
+
+def _uncompared_copy(facts: Facts, rival: Rival) -> DataCopy:
+    kind = CopyKind.MEMBER if rival.name in names_of(facts.members) else CopyKind.UNLISTED
+    return DataCopy(kind=kind, name=rival.name, relation=Relation.UNKNOWN)
+
+
+def _with_url_to_join(copy: DataCopy, facts: Facts, rival: Rival) -> DataCopy:
+    """Add the peer URL that `recover member` needs for a server whose name is not in the member list."""
+    if rival.listed_peer_url is not None:  # `member add` has already made a nameless entry for its address
+        return replace(copy, kind=CopyKind.MEMBER, peer_url=rival.listed_peer_url)
+    installed = [server for server in facts.unlisted_servers if server.name == rival.name]
+    if installed:  # take the URL in its own settings
+        return replace(copy, peer_url=installed[-1].peer_urls[0])
+    return copy
+
+
+def _relation_for_ranking(copy: DataCopy, rival: Rival) -> Relation:
+    """Let the keys decide between twins: the clusters of one member that a package has started on each host.
+
+    The later one only looks like a cluster that has lost the earlier one's data, which would rank it lower.
+    """
     if rival.is_twin and copy.relation in (Relation.PREDECESSOR, Relation.SUCCESSOR):
-        # A package has started a cluster of one on each host. Neither has replaced the other, so their keys
-        # decide, and not which of them was the first.
-        copy = replace(copy, relation=Relation.DIVERGED)
-    return replace(copy, revision=rival.revision, is_running=True)
+        return Relation.DIVERGED
+    return copy.relation
 
 
 def members_on_our_side(case: Case, others: Sequence[DataCopy]) -> list[MemberFacts]:
-    """List the members that have the cluster's current data."""
+    """List the members that have the cluster's current data. `others` is the result of `competing_copies`."""
     facts = case.facts
-    candidates = case.having(*INTACT)
-    if facts.has_quorum:
+    candidates = case.having(*INTACT)  # never includes a divergent member
+    if facts.has_quorum:  # the current data is what the cluster serves
         candidates = [member for member in candidates if member.responds]
-
-    # A member whose hash has lost the vote is not INTACT. But the winners may be members with extra writes in their
-    # db files. Unless those are a quorum, the losers still have the cluster's data.
-    rival_members = [rival for rival in facts.rivals if rival.is_member]
-    if rival_members and len(rival_members) < case.quorum:
+    if _has_minority_with_extra_writes(case):
         candidates += facts.divergent_members
 
     competing = {copy.name for copy in others}
     return [member for member in candidates if member.name not in competing]
 
 
+def _has_minority_with_extra_writes(case: Case) -> bool:
+    """Whether some members, but no quorum, have extra writes. Their hash may make the others look divergent.
+
+    Example: n3 is down, and the db file of the leader n1 has extra writes. In a tie, the leader's hash wins, so n2
+    counts as divergent, although it has the cluster's data.
+    """
+    ahead = [rival for rival in case.facts.rivals if rival.is_member]
+    return 0 < len(ahead) < case.quorum
+
+
 def our_copy(facts: Facts, our_members: Sequence[MemberFacts]) -> DataCopy:
-    """Choose the member that stands for the current data: if possible, the one with which the copies were compared."""
+    """Choose the member that stands for the current data: if possible, the one with which the copies were compared.
+
+    `our_members` must not be empty.
+    """
     # If n2 runs on a copy of n1's directory, it responds with n1's ID. What n1 seems to report may then be n2's.
     copied_ids = {member.host.data_of for member in facts.members}
     reliable = [member for member in our_members if member.id not in copied_ids]

@@ -1,4 +1,9 @@
-"""The condition of one member, from the survey and the operator's answers. `situations.py` combines them."""
+"""The condition of one member, from the survey and the operator's answers. `situations.py` combines them.
+
+For example, a member that refuses connections is STOPPED if its host has its data, WITHOUT_DATA if its data directory
+is empty, and BLOCKED if that is because a disk is not mounted. `member.health` is what its API has shown, and
+`member.host` what the visit to its host has found.
+"""
 
 from __future__ import annotations
 
@@ -58,6 +63,7 @@ class Answers:
     addresses: Mapping[str, str] = field(default_factory=dict)
     """By member: the new address of its host or, if that is lost, the host that replaces it."""
     source: str = ""
+    """The member, file or backup whose data to keep; empty without `--from`."""
 
     def new_host_of(self, name: str) -> str | None:
         """Return the address to which a member's host has moved, without the ssh user."""
@@ -94,7 +100,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.SERVING
     if health is Health.UNSTARTED:
         return Condition.UNSTARTED
-    if host.wrong_keys is not None:  # a start would only make it serve them again
+    if host.wrong_keys is not None:  # its keys have failed a repair's verification, and a start would serve them
         return Condition.WITHOUT_DATA
     if host.lacks_log and not member.responds:  # in a crash loop, it seems in turn stopped, hung and without a leader
         return Condition.WITHOUT_DATA

@@ -1,7 +1,10 @@
-"""Rules for a cluster that has a quorum.
+"""Rules for a cluster that has a quorum. They are independent of each other, and `situations.py` orders them.
 
-The rules are independent of each other; `situations.py` orders them. An action that is `offered` runs only once the
-operator has confirmed what no survey can know, such as that a member is not needed.
+Each rule takes the result of a survey and the operator's flags (`Case`), and yields its advice in one of three forms:
+
+    repaired_by(action, ...)       `balsadm recover` runs the action
+    offered(action, ...)           it first asks what no survey can know, such as whether a member is needed
+    Situation(id, names, command)  without an `action`, the operator must run the command
 """
 
 from __future__ import annotations
@@ -63,7 +66,7 @@ def corrupt(case: Case) -> Iterator[Situation]:
 def without_data(case: Case) -> Iterator[Situation]:
     """Replace a member's unusable data with that of the others. In a tie of hashes, the operator must agree."""
     for member in case.having(Condition.WITHOUT_DATA):
-        mark = member.host.wrong_keys
+        mark = member.host.wrong_keys  # left by an earlier repair whose verification of the keys has failed
         if mark is not None and mark.is_from_leader:  # that repair has been tried, and has produced this data
             yield offered(_rebuild_without(case, member), SituationId.INCOMPLETE_LOG, member.name)
         elif (divergence := case.facts.divergent.get(member.name)) and not divergence.is_outvoted:
@@ -133,8 +136,8 @@ def removed(case: Case) -> Iterator[Situation]:
         if finding.id == "pod-not-member" and finding.about not in gone:
             yield repaired_by(RecoverMember(finding.about), SituationId.REMOVED, finding.about)
 
-    servers = [] if facts.removed_here is None else [facts.removed_here]
-    if facts.mislisted_members:
+    servers = [] if facts.removed_here is None else [facts.removed_here]  # this machine's former member
+    if facts.mislisted_members:  # listed at a wrong peer URL, such as localhost:2380
         # A stopped server may be a leftover. One that runs is meant to be a member, and can never join by itself.
         servers += [server for server in facts.unlisted_servers if server.client_urls]
     for server in servers:

@@ -1,7 +1,16 @@
-"""The rule for a member that is listed without a name, in a cluster that has a quorum.
+"""The rule of `situations.py` for a member that is listed without a name, in a cluster that has a quorum.
 
-`member add` creates such an entry, and the member fills it in at its first start. The way out is to make the server at
-that address join, or to remove the entry. A removal is only `offered`: it runs once the operator has confirmed it.
+`member add` creates such an entry, and the member fills it in at its first start. The first row that applies decides:
+
+    its host or its data was not read                      read it: `recover`, or get access
+    no server is set up at its address                     offer to remove the entry
+    the server there has damaged or foreign data           `recover member`
+    it runs, and has served or its files were not read     show its log
+    it is stopped, and has served                          `recover member`
+    it is stopped, and has no data                         offer `recover member`
+    otherwise                                              offer to remove the entry
+
+An offer runs only once the operator has confirmed it. A stranger is a server of another cluster at that address.
 """
 
 from __future__ import annotations

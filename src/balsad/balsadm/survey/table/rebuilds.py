@@ -1,4 +1,14 @@
-"""Builds the action that makes a new cluster from one copy of the data."""
+"""Builds the action that makes a new cluster from one copy of the data.
+
+`best_source.py` and `history_repair.py` call it once the copy is chosen. `rebuild_from` selects the command:
+
+    an intact server                      `recover quorum` or `recover reset`, as the caller says
+    the backups                           `restore latest`
+    a damaged member, without a quorum    `recover data`
+    anything else                         `restore PATH`
+
+`reunited_members` supplies its `--members`. A rival is a running server with a history of its own.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +46,8 @@ def rebuild_from(case: Case, source: str, from_server: type[Rebuild]) -> Rebuild
     if copy.is_server and not copy.is_damaged:
         return from_server(source)
     if copy.kind is CopyKind.MEMBER and not facts.has_quorum:  # it is damaged; `recover data` needs an outage
-        return SalvageData(source) if len(facts.members) > 1 else SalvageData()
+        needs_name = len(facts.members) > 1
+        return SalvageData(source) if needs_name else SalvageData()
     return RestoreCopy(copy.usable_path, ssh=copy.ssh)
 
 
@@ -75,11 +86,11 @@ def reunited_members(facts: Facts, servers: Sequence[DataCopy]) -> tuple[str, ..
     their_peer_urls = {url for copy in servers for url in copy.peers}
 
     joining = []
-    for server in facts.installed:
+    for server in facts.installed:  # set up for this cluster, at peer URLs that the member list lacks
         if server.name in names or their_peer_urls.intersection(server.peer_urls):
             joining.append(server)
     for copy in servers:
-        if copy.peer_url:
+        if copy.peer_url:  # set only if the member list lacks its name
             joining.append(KnownMember(name=copy.name, peer_urls=(copy.peer_url,)))
     return member_entries(facts, joining)
 

@@ -1,4 +1,14 @@
-"""Rules for readings that have failed. Each asks for what is missing, so that no repair is chosen without it."""
+"""Rules for readings that have failed. Each asks for what is missing, so that no repair is chosen without it.
+
+`situations.py` calls each rule with the result of a survey (`Case`), and the rule yields its advice (`Situation`):
+
+    not_found, refused_access   the members are unknown
+    unread_hashes               members differ, and a hash that would show which one is wrong is missing
+    unexamined_majority         there is no quorum, and the hosts of failed members were not examined
+    unexamined_minority         the same with a quorum
+
+In a `Situation`, `command` gets the reading, and `otherwise` is for an operator who cannot get it.
+"""
 
 from __future__ import annotations
 
@@ -104,9 +114,9 @@ def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
     if host.access is HostAccess.NOT_VISITED:
         return Situation(SituationId.UNVISITED, names, RECOVER)
     if host.access is HostAccess.UNMANAGED:
-        facts = {"installer": host.reason}
+        facts = {"installer": host.reason}  # for UNMANAGED, the name of the distribution, such as k3s
         return Situation(SituationId.UNMANAGED, names, start_commands, otherwise=data_repair, facts=facts)
-    if host.access is HostAccess.UNCLEAR:
+    if host.access is HostAccess.UNCLEAR:  # the login works, but the member's installation was not confirmed
         if command := host.command or start_commands:
             return Situation(SituationId.UNCLEAR, names, command, otherwise=data_repair)
         return Situation(SituationId.UNCLEAR_START, names, data_repair)
@@ -114,6 +124,7 @@ def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
 
 
 def _without_access(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    """Advise the command that tests the access, and offer `--gone` unless a host is known to exist."""
     host = members[0].host
     situation_id = SituationId.CHANGED_KEY if host.access is HostAccess.CHANGED_KEY else SituationId.NO_ACCESS
     situation = Situation(situation_id, names_of(members), host.command)
