@@ -1,7 +1,7 @@
 """Looks for newer data at the addresses that the members had before they were moved. Changes nothing.
 
 the former host                              the rebuild
-has a longer log of this cluster             is refused, and both places are named
+has a newer log or db of this cluster        is refused, and both places are named
 is up, and refuses the login                 is refused until the operator gets access, or names the source
 does not respond, or has damaged files       continues with a warning: most former hosts are gone for good
 """
@@ -45,11 +45,21 @@ def refuse_newer_elsewhere(
         has_files = bool(log.fingerprint)
         if has_files and not log.has_log:
             _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", log.reason)
-        elif log.cluster_id == chosen.cluster_id and log.end > chosen.end:
+        elif log.cluster_id != chosen.cluster_id:
+            continue
+        elif _is_newer(log, chosen):
             current = next(host for host in hosts if host.name == chosen.name)
             facts = {"member": former.name, "place": former.place, "path": former.data_dir}
             facts |= {"other": current.name, "other_place": current.place, "other_path": current.data_dir}
             raise Problem("two-places", code=REFUSED, **facts)
+        elif log.is_log_truncated:  # the lost end of its log may have been newer
+            reason = output.text("evidence.log-truncated", index=log.index, applied=log.db_index)
+            _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", reason)
+
+
+def _is_newer(former: DataPosition, chosen: DataPosition) -> bool:
+    """Whether it has entries beyond the chosen log. If its own log has lost its end, only its db file shows them."""
+    return former.end > chosen.end or (former.is_log_truncated and former.db_index > chosen.index)
 
 
 def _warn_unread(output: Output, name: str, place: str, reason: str) -> None:
