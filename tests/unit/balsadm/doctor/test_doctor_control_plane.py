@@ -152,3 +152,10 @@ def test_a_ready_api_server_must_be_reachable_as_the_kubeconfigs_name_it(manifes
         threading.Thread(target=server.handle_request, daemon=True).start()
 
         assert [finding.id for finding in check(manifest)] == ids
+
+
+def test_a_flag_that_is_commented_out_does_not_count(manifest):
+    other = "https://127.0.0.1:12379"
+    manifest.write_text(f"{manifest.read_text()}    # - --etcd-servers={other}\n")
+
+    assert check(manifest, other) == []

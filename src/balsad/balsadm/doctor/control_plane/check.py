@@ -95,8 +95,9 @@ def _check_manifests(root: Path, components: Sequence[str]) -> list[Finding]:
 
 def _flag_values(flag: str, manifest: str) -> list[str]:
     """The comma-separated values of a flag. The text is searched, because it may not be valid YAML."""
+    without_comments = re.sub(r"(^|\s)#.*", "", manifest)
     values = []
-    for listed in re.findall(rf"--{flag}=([^\s\"']+)", manifest):
+    for listed in re.findall(rf"--{flag}=([^\s\"']+)", without_comments):
         values += listed.split(",")
     return values
 
