@@ -586,3 +586,11 @@ def test_of_two_members_with_different_schemes_the_healthy_one_is_right() -> Non
 
 def test_a_member_that_does_not_report_its_used_size_is_not_fragmented():
     assert diagnose(with_member(3, in_use=0), ["fragmented"]) == []
+
+
+def test_correcting_a_scheme_keeps_all_peer_urls():
+    facts = with_member(2, peer_urls=("http://10.0.0.32:2380", "http://10.0.1.32:2380"))
+
+    finding, *_ = CHECKS["url-scheme"].run(facts)
+
+    assert finding.remedy.endswith("--peer-urls=https://10.0.0.32:2380,https://10.0.1.32:2380")

@@ -20,7 +20,9 @@ _REFUSED: Final = "connection refused"
 def url_scheme(facts: Facts) -> Iterator[Finding]:
     """Report a mix of http and https: among the members, or between them and the endpoints or local flags."""
     for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
-        yield _scheme_finding(url, correct, facts.etcdctl("member", "update", member.id, f"--peer-urls={correct}"))
+        # `member update` replaces all of the member's peer URLs.
+        all_urls = ",".join(f"{_scheme_of(correct)}://{address(own)}" for own in member.peer_urls)
+        yield _scheme_finding(url, correct, facts.etcdctl("member", "update", member.id, f"--peer-urls={all_urls}"))
     for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
         yield _scheme_finding(url, correct, f"--advertise-client-urls={quote(correct)}")
 
