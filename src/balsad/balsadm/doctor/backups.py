@@ -1,4 +1,11 @@
-"""Gathers the facts about a cluster's backups: its installed jobs, its target, and the optional second target.
+"""Gathers the doctor's facts about backups: the installed jobs, the first target, and the optional second target.
+
+A target is the directory or bucket that stores the backups. `backup_health` makes the findings about one, and this
+module puts them into `Facts.backup_findings`, from which the checks select:
+
+    target   if it has faults                          if it cannot be read
+    first    each is a finding                         `Unread`; also an error if its disk is not mounted
+    second   the one finding `backup-copy-failing`     the same finding
 
 The backup modules are imported late, because `status` often needs none.
 """
@@ -72,7 +79,11 @@ def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) ->
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
 
     facts = gatherer.facts
-    own = [finding for finding in health.findings if _is_worth_reporting(finding, health, facts)]
+    own = []
+    for finding in health.findings:
+        if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
+            continue
+        own.append(finding)
     others = list(facts.backup_findings)
     if any(finding.id == _POLICY_OUTDATED for finding in own):  # one command updates both targets
         others = [finding for finding in others if finding.facts.get("cause") != _POLICY_OUTDATED]
@@ -84,17 +95,23 @@ def _after_mounting(url: str) -> str:
     return command_line("balsadm", "backup", "run", "--target", redact(url))
 
 
-def _is_worth_reporting(finding: Finding, health: BackupHealth, facts: Facts) -> bool:
-    """Whether to keep a target's finding. Only `data-lost`, that it has writes which the cluster lacks, is dropped."""
+def _is_loss_handled(loss: Finding, health: BackupHealth, facts: Facts) -> bool:
+    """Whether to drop `data-lost`, the finding that the backups have writes which the cluster lacks."""
+    has_survey_read_backups = facts.are_copies_read and not facts.has_skipped_backups
+    if has_survey_read_backups:
+        # Its examination of their keys is better than an inference, and reports a real loss as `data-elsewhere`.
+        return _is_inferred(loss)
+    return _has_operator_accepted_loss(health, facts)
+
+
+def _is_inferred(loss: Finding) -> bool:
+    """Whether only a few events suggest the loss, because the cluster has since passed the backups' revision.
+
+    For example, the backups end at revision 900. The cluster was restored to 500 by hand, and has now reached 1000.
+    """
     from balsad.balsadm.backup.timelines.health import OVERTAKEN
 
-    if finding.id != "data-lost":
-        return True
-    if facts.are_copies_read and not facts.has_skipped_backups:
-        # OVERTAKEN: the cluster has passed the backups' revision, and the loss is inferred from a few events.
-        # The survey has examined the same backups by their keys, and reports such a loss as `data-elsewhere`.
-        return finding.facts.get("state") != OVERTAKEN
-    return not _has_operator_accepted_loss(health, facts)
+    return loss.facts.get("state") == OVERTAKEN
 
 
 def _has_operator_accepted_loss(health: BackupHealth, facts: Facts) -> bool:

@@ -1,4 +1,9 @@
-"""Reads the sources that checks need beyond the survey, in the order in which they depend on each other."""
+"""Reads the sources that checks need beyond the survey, in the order in which they depend on each other.
+
+`health.gather` calls it. The *survey* has already read each member's status into the `Facts`. A *source* is a further
+kind of reading that a check declares, such as METRICS. The argument `sources` has the session, the output and the
+backup settings with which they are read.
+"""
 
 from __future__ import annotations
 
@@ -80,20 +85,23 @@ def _gather_machine(gatherer: Gatherer, root: str) -> None:
     from balsad.balsadm.hosts.local_clusters import find_installed, port_conflicts
 
     facts = gatherer.facts
-    ours = {address(url) for member in facts.members for url in member.client_urls}
+    client_addresses = {address(url) for member in facts.members for url in member.client_urls}
     installed = []
     with ignored(_NO_SHELL):
         installed = find_installed(proc=os.path.join(root, "proc"), with_containers=False)
+    # A static pod counts even while it is down: its manifest has its flags.
     servers = (member.server for member in installed if member.is_running or member.server.manifest)
-    own = next((server for server in servers if ours & {address(url) for url in server.endpoints}), None)
+    local_member = next(
+        (server for server in servers if client_addresses & {address(url) for url in server.endpoints}), None
+    )
 
-    # Only another cluster's server counts as a conflict. A member of this one has a finding of its own.
+    # Find other clusters' servers whose port the local member holds. This cluster's have findings of their own.
     listed = {url for member in facts.members for url in member.peer_urls}
     conflicts = [item for item in port_conflicts(installed) if listed.isdisjoint(item.member.server.peer_urls)]
 
-    flags, data_dir = ({}, "") if own is None else (own.flags, own.data_dir)
+    flags, data_dir = ({}, "") if local_member is None else (local_member.flags, local_member.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))
     machine = inspect_machine(root, flags, data_dir, facts.backup_target)
-    ports = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is own)
+    ports = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is local_member)
     gatherer.facts = replace(facts, machine=replace(machine, port_findings=ports))

@@ -1,4 +1,9 @@
-"""Gathering of facts from the cluster, each with a short timeout. A source that fails is recorded as `Unread`."""
+"""Gathering of facts from the cluster, each with a short timeout. A source that fails is recorded as `Unread`.
+
+`collection.collect` builds a `Gatherer` from the survey's facts, calls the methods that its checks need, and takes
+`facts` back. `Facts` is immutable, so each method replaces it. Only one order matters: `peer_ports` and `ca_file` use
+the result of `certificates`. Modules that only some checks need are imported late.
+"""
 
 from __future__ import annotations
 
@@ -32,6 +37,7 @@ if TYPE_CHECKING:
 HASHED_BYTES_MAX: Final = 256 << 20
 """A hash reads the whole store, so a large store is hashed only if the check is requested by name."""
 BACKUPS_READ: Final = 48
+"""The maximum number of backups in the facts."""
 
 
 @dataclass(slots=True)
@@ -43,7 +49,7 @@ class Gatherer:
     loop: SmallLoop
 
     def unread(self, source: str, about: str, reason: str, *, is_fault: bool = True) -> None:
-        """Record that a source could not be read."""
+        """Record that a source was not read. `is_fault` is False if it was skipped on purpose."""
         unread = Unread(source=source, about=about, reason=reason, is_fault=is_fault)
         self.facts = replace(self.facts, unread=(*self.facts.unread, unread))
 
@@ -62,7 +68,10 @@ class Gatherer:
         self.facts = replace(self.facts, has_users=has_users)
 
     def hashes(self, *, if_large: str = "") -> None:
-        """Ask each voter for a hash of all keys at one revision. `if_large`: skip a large store, with this reason."""
+        """Ask each voter for a hash of all keys at one revision.
+
+        With a text in `if_large`, a large store is skipped, and that text is the reason. Otherwise any size is hashed.
+        """
         voters = comparable_voters(self.facts)
         if len(voters) < 2:
             return
@@ -88,7 +97,7 @@ class Gatherer:
 
         read = {}
         for member, result in http_probes.map_concurrently(self.facts.responding, read_metrics):
-            if isinstance(result, str):
+            if isinstance(result, str):  # the reason for a failure
                 self.unread("metrics", member.name, result)
             else:
                 read[member.id] = result
@@ -131,9 +140,9 @@ class Gatherer:
             self.unread("certificates", routes.file_name(path), str(error))
             return
         issuers = {certificate.issuer for certificate in self.facts.certificates}
-        used = [ca for ca in cas if ca.subject.rfc4514_string() in issuers]
-        is_expired = bool(cas) and all(pem.expiry(ca).timestamp() <= self.facts.now for ca in used or cas)
-        ca_file = routes.file_name(path), pem.encode(used or cas)
+        used = [ca for ca in cas if ca.subject.rfc4514_string() in issuers] or cas  # all, if none is seen in use
+        is_expired = bool(cas) and all(pem.expiry(ca).timestamp() <= self.facts.now for ca in used)
+        ca_file = routes.file_name(path), pem.encode(used)
         self.facts = replace(self.facts, ca_file=ca_file, has_expired_ca=is_expired)
 
     def backups(self, listed: Sequence[Backup], target: str) -> None:

@@ -1,16 +1,23 @@
-"""Finds what would block a repair on the members' hosts, with the checks that the repairs themselves use.
+"""Finds what would block a future repair on the members' hosts, with the checks that the repairs themselves use.
 
-Each host has one of three results:
+`health.examine` calls it after the survey, which has already tried to visit each host. The first matching row applies:
 
-    Finding   a repair would be refused there
-    Unread    it could not be checked, for a lack of access
-    None      it passes, balsadm would not repair it, or its member's own finding names the fault
+    the host                                                  result
+    is not balsadm's to repair: k3s, a local experiment       skipped
+    was not examined, and its member does not respond         skipped: the member has a finding of its own
+    was not examined, from a machine that only monitors       `Unread`, which is listed as not checked
+    has a known obstacle, such as an unmounted disk           skipped: the member has a finding of its own
+    any other                                                 checked: a `Finding` if a repair would be refused
+
+The operator *expects repairs* to work from this machine if the check was requested by name, or if the cluster file
+configures the host. Only then is a failed login a finding.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from itertools import chain
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
@@ -33,13 +40,13 @@ from balsad.balsadm.survey.readings.host import HostAccess
 def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output, *, is_requested: bool) -> Facts:
     """Add what would block a repair on each host. `is_requested` says that the operator has named this check."""
 
-    def check(member: MemberFacts) -> Finding | Unread | None:
-        is_expected = is_requested or member.name in facts.host_names
-        return _check_host(facts, member, visits[member.name].installation, output, is_expected=is_expected)
+    def check(member: MemberFacts) -> list[Finding | Unread]:
+        expects_repairs = is_requested or member.name in facts.host_names
+        return _HostCheck(facts, member, visits[member.name].installation, output, expects_repairs).run()
 
     visited = [member for member in facts.members if member.client_urls and member.name in visits]
     with without_prompts(), output.muted():
-        results = on_all(visited, check)
+        results = list(chain.from_iterable(on_all(visited, check)))
     findings = [result for result in results if isinstance(result, Finding)]
     unread = [*facts.unread, *(result for result in results if isinstance(result, Unread))]
 
@@ -49,39 +56,56 @@ def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output
     return replace(facts, host_findings=(*findings, *ignored_flags(visits)), unread=tuple(unread))
 
 
-def _check_host(
-    facts: Facts, member: MemberFacts, installation: Installation, output: Output, *, is_expected: bool
-) -> Finding | Unread | None:
-    """Return what blocks a repair on a member's host, why the host was not checked, or None.
+@dataclass(frozen=True, slots=True)
+class _HostCheck:
+    """Applies the table above to one member's host."""
 
-    `is_expected` says that the operator expects repairs to work from this machine, having requested this check or
-    configured the host. Otherwise, a lack of ssh access is no fault: monitoring often runs without it.
-    """
-    if installation.installer.owns_files:  # its distribution repairs it
-        return None
-    if not is_expected and _is_experiment(installation):
-        return None
+    facts: Facts
+    member: MemberFacts
+    installation: Installation
+    output: Output
+    expects_repairs: bool
 
-    is_examined = member.host.access is HostAccess.EXAMINED
-    if not is_examined and not member.responds:
-        return None  # the member's own finding says it
-    needs_ssh = bool(installation.host.ssh) and not installation.host.pod
-    is_managed_from_here = is_expected or bool(facts.recorded_id)  # the cluster file has its ID
-    if not is_examined and needs_ssh and not is_managed_from_here:
-        reason = member.host.reason or output.text("evidence.blank", host=member.host.host)
-        return Unread(source="hosts", about=member.name, reason=reason)
-    if member.host.obstacle is not None:
-        return None  # the member's own finding names the obstacle
+    def run(self) -> list[Finding | Unread]:
+        """Return what there is to report."""
+        host = self.member.host
+        if self._is_outside_scope():
+            return []
+        if host.access is not HostAccess.EXAMINED:
+            if not self.member.responds:
+                return []
+            if self._is_only_monitored():
+                return [self._unread(host.reason or self.output.text("evidence.blank", host=host.host))]
+        if host.obstacle is not None:
+            return []
+        return self._run_repair_checks()
 
-    try:
-        _check_repairable(installation, member, facts.members, facts.endpoints, output)
-    except (HostUnreachable, SshMissing) as problem:
-        if is_expected and member.responds:  # the host is up, so only the access is missing
-            return _finding(member.name, problem, output)
-        return Unread(source="hosts", about=member.name, reason=str(problem.facts["reason"]).rstrip("."))
-    except Problem as problem:
-        return _finding(member.name, problem, output)
-    return None
+    def _is_outside_scope(self) -> bool:
+        """Whether a distribution such as k3s repairs it, or it is an experiment for which no repair is expected."""
+        if self.installation.installer.owns_files:
+            return True
+        return not self.expects_repairs and _is_experiment(self.installation)
+
+    def _is_only_monitored(self) -> bool:
+        """Whether the host needs ssh, and this machine is not set up for repairs. Monitoring often runs without ssh."""
+        if self.expects_repairs or self.facts.recorded_id:  # the cluster file has the cluster's ID
+            return False
+        return bool(self.installation.host.ssh) and not self.installation.host.pod
+
+    def _run_repair_checks(self) -> list[Finding | Unread]:
+        member = self.member
+        try:
+            _check_repairable(self.installation, member, self.facts.members, self.facts.endpoints, self.output)
+        except (HostUnreachable, SshMissing) as problem:
+            if self.expects_repairs and member.responds:  # the host is up, so only the access is missing
+                return [_finding(member.name, problem, self.output)]
+            return [self._unread(str(problem.facts["reason"]).rstrip("."))]
+        except Problem as problem:
+            return [_finding(member.name, problem, self.output)]
+        return []
+
+    def _unread(self, reason: str) -> Unread:
+        return Unread(source="hosts", about=self.member.name, reason=reason)
 
 
 def with_stored_certificates(facts: Facts, visits: Mapping[str, Visit]) -> Facts:
@@ -101,8 +125,8 @@ def ignored_flags(visits: Mapping[str, Visit]) -> Iterator[Finding]:
     for name, visit in visits.items():
         server = visit.installation.server
         if server is not None and server.settings is not None and (flags := server.settings.ignored):
-            facts = {"flags": ", ".join(flags), "path": server.settings.config_path}
-            yield Finding(id="flags-ignored", about=name, severity="info", remedy="", facts=facts)
+            fields = {"flags": ", ".join(flags), "path": server.settings.config_path}
+            yield Finding(id="flags-ignored", about=name, severity="info", remedy="", facts=fields)
 
 
 def _is_experiment(installation: Installation) -> bool:
@@ -136,5 +160,5 @@ def _finding(name: str, problem: Problem, output: Output) -> Finding:
     """Convert a repair's refusal to a finding, with the refusal's command as the remedy."""
     reason = output.text(f"problem.{problem.id}", **problem.facts)
     remedy = str(problem.facts.get("command", ""))
-    facts = {"problem": problem.id, "reason": reason.removesuffix(remedy).rstrip()}
-    return Finding(id="repair-blocked", about=name, remedy=remedy, facts=facts)
+    fields = {"problem": problem.id, "reason": reason.removesuffix(remedy).rstrip()}
+    return Finding(id="repair-blocked", about=name, remedy=remedy, facts=fields)

@@ -1,4 +1,8 @@
-"""Reads the certificates that the members present at their client and peer URLs."""
+"""Reads the certificates that the members present at their client and peer URLs.
+
+The doctor checks them for their expiry, names and key usages. A member is reported as unread only if it responds to
+requests, a client URL has failed, and none of its peer URLs has presented a certificate.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""Samples the members' performance for `doctor`, and adds what the guard has recently read of their hosts."""
+"""Samples the members' performance for `doctor`, and adds what the guard has recently read of their hosts.
+
+`health.examine` calls `with_sample`. The *guard* is balsadm's service, which stores its own samples on this machine.
+A member's *usage* is that of its host's resources, such as volumes. A *gap* is a part of a sample that was not read.
+
+    the new sample   the guard's recent sample of the same process supplies
+    has no usage     the whole usage, with its gaps
+    has the usage    only how fast the volumes fill, which the guard has observed for longer
+"""
 
 from __future__ import annotations
 
@@ -49,16 +57,14 @@ def with_sample(sources: Sources, survey: ClusterSurvey, *, uses_ssh: bool, ids:
         session.call(sampler.close())
     if (recorded := _latest_recorded(session.connection.title, sample.end)) is not None:
         sample = with_recorded_usage(sample, recorded)
+    # Unread resources are reported only if one of the checks needs them.
     gaps = [gap for gap in sample.gaps if gap.source == RESOURCES and RESOURCES in needs(ids)]
     unread = (Unread(source=RESOURCES, about=gap.about, reason=gap.reason) for gap in gaps)
     return replace(facts, sample=sample, unread=(*facts.unread, *unread))
 
 
 def with_recorded_usage(sample: ClusterSample, recorded: ClusterSample) -> ClusterSample:
-    """Complete a sample with the hosts' resource usage that the guard has recorded.
-
-    The guard's own check uses no ssh, but its sampler does, and has seen for longer how fast a volume fills.
-    """
+    """Complete a sample with the hosts' resource usage that the guard has recorded."""
     members, gaps = [], list(sample.gaps)
     for member in sample.members:
         other = next((other for other in recorded.members if _has_usage_of_same_process(member, other)), None)

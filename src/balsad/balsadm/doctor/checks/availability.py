@@ -1,6 +1,10 @@
-"""Checks of whether the cluster and each member serve. An empty remedy is filled in from the table of situations.
+"""The doctor's checks of whether the cluster and each member serve. Each is a pure function from facts to findings.
 
-The fields `state` and `variant` of a finding select its text.
+`diagnose` in `checks/__init__.py` runs them, and replaces `remedy=""` by the repair that `recover` would advise.
+The fields `state` and `variant` of a finding select its wording in texts/, and the others fill in its placeholders.
+
+A *copy* is any place with the cluster's data: a member, a backup, an old data dir. It is *missed* if it may have writes
+that the serving cluster lacks. A *rival* is a server that runs with another history of that data.
 """
 
 from __future__ import annotations
@@ -45,7 +49,8 @@ def no_leader(facts: Facts) -> Iterator[Finding]:
     elif facts.state is ClusterState.UNKNOWN:
         state = "unknown"
     else:
-        state = "stopped" if Case(facts, Answers()).may_serve else "lost"
+        may_start_suffice = Case(facts, Answers()).may_serve
+        state = "stopped" if may_start_suffice else "lost"
     yield Finding(id="no-leader", remedy="", facts={"state": state, "alive": running, "count": len(voters)})
 
 
@@ -62,19 +67,24 @@ def member_down(facts: Facts) -> Iterator[Finding]:
             continue
         reason = "unstarted" if member.health is Health.UNSTARTED else member.error or member.health.value
         fields: dict[str, object] = {"reason": reason, "state": member.health.value, **host_fields(member)}
-        if member.crashes:
-            fields |= {"state": "crash-loop", "count": str(member.crashes)}
-        elif member.health is Health.LAGGING and not member.responds:
-            fields["variant"] = "starting"
-        elif member.stranger is not None:
-            fields |= {"variant": "stranger", "name": member.stranger.name}
-        elif member.health is Health.UNSTARTED and member.host.is_running:
-            fields["variant"] = "running"
-        elif member.health is Health.DOWN and not member.client_urls:
-            fields["variant"] = "no-url"
-        elif member.health is Health.STOPPED:
-            fields |= _stopped_variant(member.host)
-        yield Finding(id="member-down", about=member.name, remedy="", facts=fields)
+        yield Finding(id="member-down", about=member.name, remedy="", facts={**fields, **_down_variant(member)})
+
+
+def _down_variant(member: MemberFacts) -> dict[str, str]:
+    """Select a more specific text than that of the member's health, if there is one. The first match wins."""
+    if member.crashes:
+        return {"state": "crash-loop", "count": str(member.crashes)}
+    if member.health is Health.LAGGING and not member.responds:
+        return {"variant": "starting"}
+    if member.stranger is not None:  # another server responds at its address
+        return {"variant": "stranger", "name": member.stranger.name}
+    if member.health is Health.UNSTARTED and member.host.is_running:
+        return {"variant": "running"}
+    if member.health is Health.DOWN and not member.client_urls:
+        return {"variant": "no-url"}
+    if member.health is Health.STOPPED:
+        return _stopped_variant(member.host)
+    return {}
 
 
 def _stopped_variant(host: HostEvidence) -> dict[str, str]:

@@ -1,4 +1,15 @@
-"""Checks that members agree: cluster ID, data, release and clock. The table of situations fills empty remedies."""
+"""The doctor's checks that members agree: cluster ID, data, release and clock. Each is a pure function of the facts.
+
+`diagnose` in `checks/__init__.py` runs them, and replaces `remedy=""` by the repair that `recover` would advise.
+The fields `state` and `variant` of a finding select its wording in texts/.
+
+The *recorded* cluster ID is the one in the cluster file, and is empty without one. For example, if it is A:
+
+    members report   expected   `cluster_mismatch` reports
+    A, B, B          A          the two servers of B
+    B, B, B          B          the outdated cluster file
+    nothing          None       no member
+"""
 
 from __future__ import annotations
 
@@ -139,6 +150,7 @@ def _skew_s(member: MemberFacts, other: MemberFacts) -> float:
 def version_mixed(facts: Facts) -> Iterator[Finding]:
     """Report the members that run an older release series than another."""
     newest = max((member.minor_version for member in facts.responding), default=())
+    # A series is a pair such as (3, 5). A shorter one is of no use for planning an upgrade.
     oldest = min((member.minor_version for member in facts.responding if len(member.minor_version) > 1), default=())
     # An upgrade cannot skip a series, so the oldest member may need another one first.
     following = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""

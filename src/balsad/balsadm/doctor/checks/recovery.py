@@ -1,4 +1,9 @@
-"""Checks of backups and of unfinished repairs."""
+"""Checks of backups and of unfinished repairs.
+
+`diagnose` in `checks/__init__.py` runs them, and replaces `remedy=""` by the repair that `recover` would advise.
+doctor/backups.py has gathered their facts. `facts.backups` is None if the target was not read, and empty if it has no
+backups. "proven" is the stored state of a backup that has passed its restore test.
+"""
 
 from __future__ import annotations
 
@@ -53,11 +58,16 @@ def data_lost(facts: Facts) -> Iterable[Finding]:
     """Report that the backups have writes which the cluster lacks, unless a comparison or a choice has cleared them."""
     if not facts.has_quorum:  # a member that is cut off is behind the backups without having lost anything
         return ()
-    backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
-    is_declined_or_compared = any(copy.is_settled or copy.comparison is not None for copy in backups)
-    if is_declined_or_compared and not any(copy.is_missed for copy in backups):
+    if _are_backups_cleared(facts):
         return ()
     return from_backup_target("data-lost")(facts)
+
+
+def _are_backups_cleared(facts: Facts) -> bool:
+    """Whether the backups have nothing to recover: their keys were compared, or the operator has given them up."""
+    backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
+    is_declined_or_compared = any(copy.is_settled or copy.comparison is not None for copy in backups)
+    return is_declined_or_compared and not any(copy.is_missed for copy in backups)
 
 
 def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:

@@ -1,4 +1,15 @@
-"""Checks of the URLs and names in the member list, and that the settings agree with them."""
+"""Checks of the URLs and names in the member list, and that the settings agree with them.
+
+`diagnose` in `checks/__init__.py` runs them. Each is a pure function, and its remedy is a command or a correct setting.
+
+    check               example
+    url_scheme          two members have https peer URLs, and the third has http
+    peer_url            a member serves clients, but its listed peer URL refuses connections
+    client_url_shared   members on different hosts all advertise http://localhost:2379
+    name_mismatch       --initial-cluster says etcd-m2 where the member list says etcd02
+
+`facts.flags` are those of the member on this machine, and empty without one. `address(url)` is HOST:PORT.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +30,12 @@ _REFUSED: Final = "connection refused"
 
 def url_scheme(facts: Facts) -> Iterator[Finding]:
     """Report a mix of http and https: among the members, or between them and the endpoints or local flags."""
+    yield from _schemes_among_members(facts)
+    yield from _schemes_of_endpoints(facts)
+    yield from _schemes_in_local_flags(facts)
+
+
+def _schemes_among_members(facts: Facts) -> Iterator[Finding]:
     for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
         # `member update` replaces all of the member's peer URLs.
         all_urls = ",".join(f"{_scheme_of(correct)}://{address(own)}" for own in member.peer_urls)
@@ -26,12 +43,16 @@ def url_scheme(facts: Facts) -> Iterator[Finding]:
     for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
         yield _scheme_finding(url, correct, f"--advertise-client-urls={quote(correct)}")
 
+
+def _schemes_of_endpoints(facts: Facts) -> Iterator[Finding]:
     client_urls = [url for member in facts.members for url in member.client_urls]
     corrections = _scheme_corrections(facts.endpoints, client_urls)
     endpoints = ", ".join(f'"{corrections.get(endpoint, endpoint)}"' for endpoint in facts.endpoints)
     for url, correct in corrections.items():
         yield _scheme_finding(url, correct, f"endpoints = [{endpoints}]")
 
+
+def _schemes_in_local_flags(facts: Facts) -> Iterator[Finding]:
     peer_urls = [url for member in facts.members for url in member.peer_urls]
     configured = list(urls_of(facts.flags, "initial-advertise-peer-urls"))
     configured += [url for _, url in _initial_peers(facts.flags)]

@@ -1,6 +1,14 @@
 """Finds two causes that keep Kubernetes down after its etcd is repaired: a lost address, and expired certificates.
 
 Each finding has the commands that remain to be run, also after a partial repair by hand.
+
+check.py calls it before it waits for the API server. If this machine has moved from address A to B:
+
+    manifest   kubeconfigs   certificate   finding
+    A          any           any           `kubernetes-address`; B is taken from the local etcd member
+    B          A             any           `kubernetes-address`; B is taken from the manifest
+    B          B             A             `apiserver-certificate`
+    B          B             B             none
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ a manifest was moved away              mentioned
 a manifest is invalid                  named, with its line
 a lost address; expired certificates   the commands that remain, also after a partial repair by hand
 otherwise                              waits until the API server is ready, and reachable as the kubeconfigs name it
+
+`balsadm recover` calls it once etcd is healthy. `local_urls` are the client URLs of the members on this machine.
 """
 
 from __future__ import annotations

@@ -1,4 +1,16 @@
-"""The plan of a new cluster. rebuild.py creates it, and the steps in new_cluster.py add their results to it."""
+"""The plan of a rebuild, which replaces a cluster by a new one with the data of one *source*.
+
+The source is either a *survivor*, a member with intact data, or a file: a snapshot or salvaged data. The planner in
+rebuild.py creates the plan, and the steps in new_cluster.py return updated copies. The fields are filled in by group:
+
+    group             valid if             set by
+    1. the layout     always               the planner
+    2. the survivor   `is_from_survivor`   the planner; updated by FETCH and APPLY
+    3. the new data   `has_new_db`         `make_data`: in the planner, or in MAKE if the survivor's files have changed
+    4. the result     COMPARE is done      COMPARE
+
+Until then, a field has its default. Journals store the fields by name, so none can be renamed.
+"""
 
 from __future__ import annotations
 
@@ -27,64 +39,67 @@ class RebuildStep(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterPlan:
-    """All `hosts` are stopped, and those of `members` make the new cluster.
-
-    Journals store these fields by name. A field keeps its default until the planner or a step has produced it.
-    """
-
+    # ---- 1. the layout
     hosts: tuple[MemberHost, ...]
+    """The hosts whose servers are stopped."""
     members: tuple[str, ...]
+    """The names of those `hosts` that form the new cluster."""
     stamp: str
     """The unique name of the operation, and of the data that it moves aside."""
     token: str
     """The initial cluster token, from which etcd derives the new IDs."""
-
-    # ---- the source, and the old cluster
-    source: str = ""
-    """The member whose data is taken; empty for a snapshot, whose data was made before anything was stopped."""
-    is_fixed: bool = False
-    """Whether the user chose the source; else it is looked up again once all have stopped."""
     cluster_id: str = ""
-    """The ID of the old cluster. Its logs are preferred to those of any other."""
+    """The ID of the old cluster, whose logs are preferred to those of any other; empty if it is unknown."""
     known: tuple[KnownMember, ...] = ()
-    """The members as they were, with the addresses at which they served."""
+    """The old member list, with the old addresses. For a snapshot, it is the list in that file."""
     gone: tuple[KnownMember, ...] = ()
-    """The members whose hosts are lost or not in --members, and so are not stopped."""
+    """The old members whose hosts are lost or not in --members, and so are not stopped."""
     origin: RestoreOrigin | None = None
-    """What the backup target records as the source."""
+    """What the backup target records as the source. With None, it records nothing."""
     reached: int = 0
-    """The highest revision that the old cluster is known to have had."""
-
-    # ---- the new data, and the new cluster
-    revision: int = 0
-    """The first revision of the new cluster."""
-    data_version: str = ""
-    """The oldest release that opens the new data."""
+    """A lower bound of the old cluster's last revision. The new cluster starts far above it."""
     former_version: str = ""
-    """The highest release series that the members ran, or that their old data or the source records."""
-    source_mark: SnapshotMark | None = None
-    source_digest: str = ""
-    """The digest of the source's keys, in journals whose `compare-all` has removed the db file."""
-    db_id: str = ""
-    """The ID of the new db file (see `staging.identify`). It stays empty if the archives contain the db."""
-    stages_first: bool = False
-    """Whether the db is sent to the hosts before any member stops."""
-    applied_log: tuple[int, int] = (0, 0)
-    """The term and index of the last entry of the survivor's log that the db contains."""
-    made_id: str = ""
-    """The id of the new cluster, once its data is made."""
-    new_cluster_id: str = ""
-    """The ID that the new cluster reports, once it serves."""
-    tail: int | None = None
-    """The number of entries that the survivor's log had above its commit index."""
-    has_v2_keys: bool = False
-    """Whether the source has v2 keys that the new cluster does not get."""
-    keeps_v2: bool = False
-    """Whether the members' archives have the source's whole v2 tree, which may be empty."""
-    was_corrupt: bool = False
-    """Whether the source had the alarm CORRUPT."""
+    """The highest release series of the old members, their data and the source, such as "3.5"; empty if unknown."""
+    data_version: str = ""
+    """The oldest release that opens the source, and therefore the new data."""
     relocation: Relocation = field(default_factory=Relocation)
     """What the hosts need to serve at the addresses of --members."""
+    stages_first: bool = False
+    """Whether the planner has made the new db, so that STAGE sends it before any member stops."""
+
+    # ---- 2. the survivor
+    source: str = ""
+    """Its name."""
+    is_fixed: bool = False
+    """Whether the operator has named it with --from. Otherwise, FETCH chooses again once all members have stopped."""
+    tail: int | None = None
+    """The number of entries that its log had above its commit index; None until that log is applied to a db file."""
+    applied_log: tuple[int, int] = (0, 0)
+    """The term and index of the last entry that was applied. It is set together with `tail`."""
+
+    # ---- 3. the new data
+    db_id: str = ""
+    """Identifies the new db file, which all members get (see `staging.identify`)."""
+    made_id: str = ""
+    """The cluster ID that is written in the new data."""
+    revision: int = 0
+    """The first revision of the new cluster."""
+    source_mark: SnapshotMark | None = None
+    """Where the source ends. Read it through `mark`."""
+    has_v2_keys: bool = False
+    """Whether the source has keys of the v2 API that the new cluster does not get."""
+    keeps_v2: bool = False
+    """Whether the new cluster is known to get all of the source's v2 keys, of which there may be none."""
+
+    # ---- 4. the result
+    new_cluster_id: str = ""
+    """The cluster ID that the running members report."""
+    was_corrupt: bool = False
+    """Whether the source had the alarm CORRUPT."""
+
+    # ---- only in journals of earlier releases, which may also lack `db_id`, `made_id` and `source_mark`
+    source_digest: str = ""
+    """The digest of the source's keys. It stands in for the new db, which their COMPARE has removed."""
 
     def is_new_cluster(self, cluster_id: str) -> bool:
         """Whether this ID is the one that the unique token yields. A journal without `made_id` accepts any."""
@@ -96,6 +111,7 @@ class ClusterPlan:
         return bool(self.db_id)
 
     def without_new_db(self) -> ClusterPlan:
+        """Mark the new data as outdated, so that APPLY and MAKE make it again."""
         return replace(self, db_id="")
 
     def host_of(self, name: str) -> MemberHost:

@@ -1,4 +1,12 @@
-"""Refuses a rebuild on k3s, RKE2, k0s and Talos with their own procedure, filled in from the hosts."""
+"""Refuses a rebuild on k3s, RKE2, k0s and Talos with their own procedure, filled in from the hosts.
+
+These products manage etcd's files themselves, so the planner only prints their steps. The first matching row applies:
+
+    the operator has selected a backup        restore it
+    a member has intact data                  reset the cluster to the chosen member, or else to the newest log
+    a member responds, or could not be read   reset it to the chosen or the responding member, if there is one
+    no member has intact data                 restore a backup
+"""
 
 from __future__ import annotations
 

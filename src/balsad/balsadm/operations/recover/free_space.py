@@ -7,6 +7,8 @@ The order matters: an alarm that is cleared before defragmenting comes back with
 is what is compared with the quota. Members that are down are left out: a full cluster cannot wait for them.
 
 If the history is retained, there is no backup and no compaction: members are only defragmented.
+
+`recover space` calls `save_history` while it plans. The runner in engine/ then executes `FreeSpace.steps()`.
 """
 
 from __future__ import annotations
@@ -41,8 +43,8 @@ from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError, RequestError
 
 BACKUP: Final = "before.db"
-_STILL_S: Final = 5.0
-_WATCHERS_S: Final = 20
+_SIZES_STABLE_S: Final = 5.0
+_WATCHER_WAIT_S: Final = 20
 _SLOW_WATCHERS: Final = "etcd_debugging_mvcc_slow_watcher_total"
 _UNEVEN_RATIO: Final = 1.25
 _UNEVEN_BYTES: Final = 256 << 10
@@ -55,6 +57,10 @@ def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
     source = voters[0] if voters else cluster.leader()
     save_snapshot(cluster, source, path)
     return source
+
+
+def _are_about_equal(used_bytes: Sequence[int]) -> bool:
+    return max(used_bytes) <= _UNEVEN_RATIO * min(used_bytes) + _UNEVEN_BYTES
 
 
 def _largest_db_bytes(members: Sequence[MemberStatus]) -> int:
@@ -118,9 +124,9 @@ class FreeSpace(Operation[SpacePlan]):
         """
         last: list[int] = []
         since = time.monotonic()
-        while time.monotonic() - since < _STILL_S:
+        while time.monotonic() - since < _SIZES_STABLE_S:
             used = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
-            if not used or max(used) <= _UNEVEN_RATIO * min(used) + _UNEVEN_BYTES:
+            if not used or _are_about_equal(used):
                 return
             if used != last:
                 last, since = used, time.monotonic()
@@ -134,7 +140,7 @@ class FreeSpace(Operation[SpacePlan]):
         voters = self._voters()
         for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
             part = f"defragment:{voter.member.ID:x}"
-            if part in self.journal.done:
+            if part in self.journal.done:  # before an interruption
                 continue
             members = self.runtime.pass_gate(
                 Disruption(name=voter.name, member_id=voter.member.ID, may_pause=True, known_down=self.plan.left_out)
@@ -149,7 +155,7 @@ class FreeSpace(Operation[SpacePlan]):
     def _defragment_member(self, voter: MemberStatus) -> None:
         """Defragment a member if its disk has room, and leave no temporary file after a failure."""
         host = next((host for host in self.plan.hosts if host.name == voter.name), None)
-        if host is not None:
+        if host is not None:  # the plan has only the hosts whose disks could be examined
             self._remove_copies(host)
             with suppress(HostUnreachable, FilesInUse):  # the plan has checked it
                 if (free_bytes := available_bytes(host)) is not None:
@@ -181,12 +187,12 @@ def await_watchers(cluster: ClusterClient, output: Output, voters: Sequence[Memb
 
     A compaction costs them their previous values and, before etcd 3.5.18, even the last delete event.
     """
-    deadline = time.monotonic() + _WATCHERS_S
+    deadline = time.monotonic() + _WATCHER_WAIT_S
     for voter in voters:
         while slow_count := cluster.metrics(voter).value(_SLOW_WATCHERS):
             if time.monotonic() > deadline:
-                output.find("watchers-behind", about=voter.name, seconds=_WATCHERS_S)
+                output.find("watchers-behind", about=voter.name, seconds=_WATCHER_WAIT_S)
                 break
             time.sleep(0.5)
-        if slow_count is None:
+        if slow_count is None:  # the metric could not be read; 0 means that all have caught up
             output.note("space.watchers-unchecked", member=voter.name)

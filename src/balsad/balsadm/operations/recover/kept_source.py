@@ -1,7 +1,10 @@
 """Describes the source of a new cluster to the data gate, which refuses to lose writes that the plan has not announced.
 
-The gate asks for the plan, again before it moves the old data aside, and after each interruption. A surviving member's
-data moves in the meantime, so each answer depends on the `_Stage`:
+`NewCluster.displacement` hands the three public methods to the gate (engine/data_gate.py). The gate compares their
+results with each member's old data: for the plan, before it moves that data aside, and after each interruption.
+
+The source is a snapshot or a *survivor*, a member with intact data. A survivor's data moves during the operation: the
+step FETCH copies it to this machine, MAKE turns the copy into the new db, and PLACE installs that on the hosts.
 
     stage      `describe` reads          `lost_v2_keys` reads
     SNAPSHOT   its summary in the plan   the v2 keys that were recorded with the new data
@@ -74,12 +77,14 @@ class KeptSource:
             return examine_snapshot(self._plan.mark, hosts, positions)
         if self._stage is _Stage.ON_HOST:
             return self._describe_on_host(hosts, positions)
+        # `with_samples` looks up some of the members' writes in the source's db file.
         db = DataDir(self._journal.path(COPY)).db
         return with_samples(
             KeptLog(copied_log(self._plan, self._journal)), hosts, positions, lambda sample: look_up_in_file(sample, db)
         )
 
     def _describe_on_host(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
+        """Describe a survivor that may still run. Its later writes are kept too, because FETCH follows the stop."""
         plan, source = self._plan, self._expected_source(positions)
         host = plan.host_of(source.name)
         if any(log.cluster_id == source.cluster_id and log.end > source.end for log in positions):
@@ -126,6 +131,6 @@ class KeptSource:
     def _expected_source(self, positions: Sequence[DataPosition]) -> DataPosition:
         """Return the log that FETCH would take if all members stopped now."""
         plan = self._plan
-        if plan.is_fixed:
+        if plan.is_fixed:  # the operator has named the source with --from
             return choose(positions, wanted=plan.source)
         return choose(planned_first(positions, plan.source), cluster_id=plan.cluster_id)

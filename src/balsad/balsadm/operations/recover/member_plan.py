@@ -1,4 +1,9 @@
-"""The plan and the goal of `recover member`."""
+"""The plan and the goal of `recover member`.
+
+member_planner.py creates the plan, and the steps in replace_member.py add `new_id`. Journals store its fields by name.
+The runner checks the goal after the last step. With --print, the operator starts the member later, so the goal then
+requires only that the old ID is gone, and that the script and its archive exist.
+"""
 
 from __future__ import annotations
 
@@ -26,17 +31,20 @@ class MemberPlan:
     old_id: int
     """The ID that is removed, or NOT_LISTED."""
     is_learner: bool
+    """Whether it is added as a learner: it was one, or it was not listed."""
     host: MemberHost
     stamp: str
+    """The unique name of the operation, and of the data that it moves aside."""
     print: str = ""
     """The name under which journals store `script_dir`."""
     data_version: str = ""
     """The cluster version once the old member has left."""
     was_healthy: bool = False
+    """Its health when the plan was made. The plan under the lock must agree with the confirmed one."""
     upgraded_to: str = ""
-    """The version to which an upgrade has switched it, ahead of the others."""
+    """The version to which an upgrade has switched it, ahead of the others; empty if there is none."""
     new_id: int = 0
-    """The id of the new member, once it is added."""
+    """The ID of the new member; 0 until it is added."""
 
     # No planner sets the next two fields. They let an interrupted journal of an earlier release resume, in which the
     # member starts from a snapshot (its seed) instead of an empty data dir.
@@ -66,12 +74,14 @@ class MemberGoal(Goal[MemberPlan]):
     member: str
     """Its name or its old ID."""
     peer_url: str = ""
+    """The peer URL that it must have; empty for any."""
     script_dir: str = ""
+    """The directory of --print; empty without that flag."""
 
     def require(self, survey: FinalState, plan: MemberPlan | None) -> None:
         assert plan is not None
         name = self.member
-        for old in survey.baseline.members:
+        for old in survey.baseline.members:  # the member list before the operation
             if self.member in (old.name, old.id):
                 name = old.name
                 _require_removed(survey, int(old.id, 16), plan.new_id)

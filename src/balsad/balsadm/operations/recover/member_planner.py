@@ -1,4 +1,14 @@
-"""Plans `recover member`: selects the member, finds its host, and checks that it can be replaced."""
+"""Plans `recover member`: selects the member, finds its host, and checks that it can be replaced.
+
+The command builds a `MemberPlanner` from the current member list, and calls `plan`. The name that it was given:
+
+    is listed                                        that ID is removed; the member joins again in its old role
+    is not listed, as after `member remove`          nothing is removed; it joins at --peer-url as a learner
+    is not listed, but its host has the data of a    that ID is removed; it joins as a voter
+    nameless voter at --peer-url
+
+A member is *nameless* from `member add` until it has joined. An unlisted one is a placeholder with the ID NOT_LISTED.
+"""
 
 from __future__ import annotations
 
@@ -95,6 +105,7 @@ class MemberPlanner:
         if action.peer_url and not is_peer_url(action.peer_url):
             raise Problem("peer-url", code=USAGE, text=action.peer_url)
         named = [peer for peer in self._members if has_name_or_id(peer, action.member)]
+        # A zombie is a removed member that is listed again.
         for zombie in find_zombies(self._members, self._session.recorded):
             if zombie in named:  # its repair would overwrite the member that has taken its place
                 raise Problem("zombie-member", code=REFUSED, name=zombie.name, member_id=f"{zombie.member.ID:x}")
@@ -145,7 +156,7 @@ class MemberPlanner:
         return inspect_member(self._session, known).require_control(Task.REPLACE_MEMBER, names)
 
     def _require_disk_space(self, plan: MemberPlan) -> None:
-        """Require space for the largest database of the others. They have a quorum, so at least one has responded."""
+        """Require space for the largest database of the others. `find_member` has required that they have a quorum."""
         db_bytes = max(peer.status.dbSize for peer in self.others if peer.status is not None)
         HostWork(plan.host, plan.stamp).require_space_to_replace(db_bytes)
 

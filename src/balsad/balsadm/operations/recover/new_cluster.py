@@ -8,6 +8,12 @@
     PLACE     move the old data aside, install the new data, and start the members
     COMPARE   wait until all serve; the goal then compares their keys with the source
 
+The runner in engine/ executes `steps()`, and repeats an interrupted step. A step that returns a plan replaces
+`self.plan`. These files in the journal's directory carry a survivor's data from step to step:
+
+    its data dir -FETCH-> COPY -APPLY-> SNAPSHOT -MAKE-> NEW_DB, and an archive with each member's log
+
+Usually the planner has already made the new db from unchanged files, and these three steps leave it as it is.
 The members get new IDs, so an old member that was overlooked cannot join. Revisions continue far above the old ones.
 """
 
@@ -63,8 +69,8 @@ class NewCluster(Operation[ClusterPlan]):
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
-        self._stopped = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
-        self._joining = [host for host in self._stopped if host.name in self.plan.members]
+        self._all_hosts = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
+        self._joining = [host for host in self._all_hosts if host.name in self.plan.members]
         self._source = KeptSource(self)
 
     def intent(self) -> Intent:
@@ -93,6 +99,7 @@ class NewCluster(Operation[ClusterPlan]):
         return RebuildGoal(wanted=self.plan.members)
 
     def displacement(self) -> Displacement | None:
+        """Describe the old and the kept data to the data gate, which refuses to lose writes unannounced."""
         if RebuildStep.PLACE in self.journal.done:
             return None
         absent = tuple(member.name for member in self.plan.gone)
@@ -149,13 +156,13 @@ class NewCluster(Operation[ClusterPlan]):
             staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
 
     def _stop(self) -> None:
-        on_all(self._stopped, HostWork.stop)
+        on_all(self._all_hosts, HostWork.stop)
 
     def _fetch(self) -> ClusterPlan:
         """Copy the best survivor's data dir, unless the plan's copy is current. A log can grow until the stop."""
         plan, source = self.plan, self.plan.source
-        if not plan.is_fixed:
-            logs = survey(self._stopped, self.journal.directory)
+        if not plan.is_fixed:  # the operator has not named the source with --from
+            logs = survey(self._all_hosts, self.journal.directory)
             # Raises if the planned source has become unreadable: another log may lack acknowledged writes.
             choose(logs, wanted=plan.source)
             source = choose(planned_first(logs, plan.source), cluster_id=plan.cluster_id).name
@@ -201,6 +208,7 @@ class NewCluster(Operation[ClusterPlan]):
         """Move the old data aside, install the new data, and start the members."""
         plan, displacement = self.plan, self.displacement()
         assert displacement is not None
+        # STAGE may not have run, may have skipped a host, or may have sent a db that FETCH has discarded.
         are_ready = on_all(self._joining, HostWork.is_ready_for_staging)
         self._send([work.host for work, is_ready in zip(self._joining, are_ready, strict=True) if is_ready])
         verification.require_silent(self.cluster, plan.gone)  # the last moment at which there is only one cluster

@@ -2,6 +2,14 @@
 
 Revisions continue far above the old ones, which count as compacted. A client that holds an old revision must therefore
 read again, and cannot mistake stale data for current data.
+
+A rebuild calls `write_archives`, and `recover member` calls `write_empty_archive`. An *archive* is a tar file of a data
+dir's `member` directory, which is unpacked on the host. `packed` makes three kinds:
+
+    db       db_id   the archive has, besides the log
+    a path   an ID   a reference to the db, which is *staged*: sent to the host separately
+    a path   empty   the db itself
+    empty    empty   nothing more than its caller has written
 """
 
 from __future__ import annotations
@@ -79,6 +87,7 @@ def revision_bump(revision: int, reached: int) -> int:
 class NewData:
     cluster_id: int
     revision: int
+    """The first revision of the new cluster."""
     db_id: str
     """See `staging.identify`; empty if the archives contain the db."""
 
@@ -93,10 +102,11 @@ def write_archives(
     includes_db: bool,
     v2_tree: bytes = b"",
 ) -> NewData:
-    """Turn a verified db file into that of a new cluster, and write an archive for each host. Raises Problem.
+    """Rewrite a verified db file in place for a new cluster, and write an archive for each host. Raises Problem.
 
     `reached` is the highest revision that the old cluster is known to have had. etcd derives the new IDs from `token`.
     Without `includes_db`, the archives only refer to the db, which the caller sends to the hosts separately.
+    `v2_tree` has the serialized keys of the v2 API, and is empty if there are none.
     """
     members, disk = {host.name: host.peer_urls for host in hosts}, ScratchDisk()
     remove_locks(db)

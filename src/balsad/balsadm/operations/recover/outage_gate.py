@@ -1,6 +1,16 @@
 """Confirms that a cluster has no quorum, for the rebuilds that must not replace one that serves.
 
 Members that have lost their data can form a new, empty cluster, as pods do by themselves. Its quorum does not count.
+
+Such members are called *emptied*. `refuse_serving` runs before the rebuild is planned:
+
+    the members that respond                                   the rebuild
+    have no quorum                                             continues
+    have a quorum                                              is refused: `has-quorum`
+    have a new cluster ID, and no writes                       continues without their endpoints
+    have a new cluster ID, a leader and writes                 is refused: `other-cluster-serves`
+
+An ID is new if it differs from `session.recorded_id`, which is empty if the cluster file has none.
 """
 
 from __future__ import annotations
@@ -64,7 +74,9 @@ def _has_replaced_recorded_cluster(session: ClusterSession, response: Membership
     """Whether several of the recorded members have another cluster ID. A single one has only left the cluster."""
     if not session.recorded or not session.recorded_id or response.cluster_id == session.recorded_id:
         return False
-    return len(session.recorded[-1].places & response.places) >= 2
+    last_recorded = session.recorded[-1]
+    common_members = last_recorded.places & response.places  # by name and peer URLs
+    return len(common_members) >= 2
 
 
 def _majority_responds(cluster: ClusterClient) -> bool:

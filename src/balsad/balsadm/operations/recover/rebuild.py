@@ -1,11 +1,16 @@
-"""Plans a new cluster for `recover quorum`, `recover reset`, `recover data` and `restore`. Changes nothing.
+"""Plans a rebuild, which replaces a cluster by a new one with the data of one source. It changes no member's data.
 
-    members   --members, or the *roster*: the list that the running members, their files and balsadm's records yield
-    hosts     all of them are stopped, except those of --gone; see `rebuild_layout`
-    source    `from_survivor`, `from_damaged_data` or `from_snapshot`
+    command                         source                                     method
+    recover quorum, recover reset   the member in --from, or the newest log    `from_survivor`
+    recover data                    what is left of a member's damaged files   `from_damaged_data`
+    restore                         a backup or a db file                      `from_snapshot`
 
-The caller passes one of these three methods to `plans`. The runner takes one plan before its prompt, and a second under
-the lock. The first verifies the source, so that one that does not restore is refused before any member stops.
+Each method finds the members and their hosts, verifies the source, and makes the new data if it can. So a source that
+does not restore is refused before any member stops. invocation/repairs/rebuild.py and its runner use them like this:
+
+    plans = planner.plans(planner.from_survivor)
+    next(plans)   # before the confirmation prompt: calls `from_survivor`, which can take long
+    next(plans)   # after it, under the cluster's lock: the same source, with the members and hosts checked again
 """
 
 from __future__ import annotations
@@ -48,7 +53,10 @@ from balsad.client.messages import Member
 
 @dataclass(kw_only=True)
 class RebuildPlanner:
-    """All methods raise Problem."""
+    """All methods raise Problem.
+
+    Precondition: if the action needs an outage, the caller has passed `refuse_serving` for the configured endpoints.
+    """
 
     session: ClusterSession
     output: Output
@@ -56,10 +64,13 @@ class RebuildPlanner:
     journal: Journal
     request: RebuildRequest
     access: FileAccess
+    """Asks the operator whether the files of running pods may be opened."""
+
+    # The caller supplies these three functions, which need the context of the command.
     check_certificates: Callable[[Sequence[MemberStatus]], None]
     """Raises Problem if a certificate of these members has expired."""
     salvage: Callable[[HostWork], tuple[str, bool]]
-    """Reports what can be saved of a member's data. Returns the db file, and whether it has every recorded write."""
+    """Fetches a member's data dir to COPY, and salvages it. Returns the db file, and whether it lacks no write."""
     is_start_enough: Callable[[], bool]
     """Surveys the cluster, and returns whether starting its stopped members would restore the quorum."""
 
@@ -69,13 +80,13 @@ class RebuildPlanner:
         self._found: FoundMembers | None = None
 
     def find_members(self, fallback: Membership | None = None) -> FoundMembers:
-        """Return the members on which the first plan rests. They are detected once."""
+        """Detect the old members, or use `fallback` if none is found. Later calls return the first result."""
         if self._found is None:
             self._found = self._finder.detect_members(fallback, self.access)
         return self._found
 
     def plans(self, choose_source: Callable[[], ClusterPlan]) -> Iterator[ClusterPlan]:
-        """Yield a plan each time the runner asks. Only the first prepares the source, because that can take long."""
+        """Yield the plan of `choose_source`, one of the `from_*` methods. Each further `next` checks it again."""
         plan = self.access.retry_with_files(choose_source)  # it may need the files of running pods
         prepared = self._layout.complete(plan, self.find_members())
         yield prepared
@@ -88,7 +99,7 @@ class RebuildPlanner:
         """Plan a cluster with the data of the member in --from, or else of the one with the newest log."""
         found, wanted = self.find_members(), self.request.source_member
         known = found.known
-        self._require_outage_at_all_members(known)
+        self._refuse_quorum_at_other_urls(known)
         self._refuse_expired_certificates(known)
         plan = self._layout.plan_hosts(found)
         if not wanted:
@@ -114,7 +125,8 @@ class RebuildPlanner:
             refuse_newer_elsewhere(self.output, chosen, plan.hosts, [*self.session.recorded, known])
 
     def _with_survivor_data(self, plan: ClusterPlan, source: VerifiedSource) -> ClusterPlan:
-        # Its data may be copied again after the stop, which would destroy a file that only its process still has.
+        """Record the survivor in the plan, and make the new data if there is a consistent copy of its files."""
+        # Its data may be copied again after the stop. A deleted file that its process holds open would be gone by then.
         require_intact_files(reinspect(plan.host_of(source.log.name)))
         plan = replace(
             plan,
@@ -129,7 +141,7 @@ class RebuildPlanner:
         return self._make_data(plan, SourceFile(source.copy.db, plan.source, is_from_member=True))
 
     def _refuse_two_clusters(self, found: FoundMembers) -> None:
-        """Leave the choice to the operator if the roster has as much evidence for another cluster."""
+        """Leave the choice to the operator if the members belong to two clusters, with equal evidence for each."""
         known = found.known
         if rival_id := found.roster.rival_id:
             facts = {"found": known.cluster_id, "other": rival_id, "known": ", ".join(known.names)}
@@ -142,7 +154,7 @@ class RebuildPlanner:
     def from_damaged_data(self) -> ClusterPlan:
         """Plan a cluster with what can be salvaged of one member's files."""
         found = self.find_members()
-        self._require_outage_at_all_members(found.known)
+        self._refuse_quorum_at_other_urls(found.known)
         self._refuse_expired_certificates(found.known)
         return self._with_salvaged_data(self._layout.plan_hosts(found))
 
@@ -154,11 +166,12 @@ class RebuildPlanner:
         if wanted and wanted not in names:
             raise Problem("no-such-member", code=USAGE, name=wanted, known=", ".join(names))
         host = plan.host_of(wanted or names[0])
-        files = fingerprint(host)  # before the copy, so that it never stands for later writes
+        # The fingerprint changes with every write. It is taken first, so that it covers none that the copy lacks.
+        files = fingerprint(host)
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
         source = SourceFile(path, host.name, is_from_member=True, is_partial=not is_complete, salvaged_from=files)
         plan = self._make_data(plan, source)
-        shutil.rmtree(self.journal.path(COPY))
+        shutil.rmtree(self.journal.path(COPY))  # `salvage` has fetched it, and `make_data` was its last reader
         return plan
 
     def from_snapshot(self, path: str, name: str, in_snapshot: Membership) -> ClusterPlan:
@@ -175,8 +188,11 @@ class RebuildPlanner:
 
     # ---- for every source
 
-    def _require_outage_at_all_members(self, known: Membership) -> None:
-        """For a repair that needs an outage: add all members to the client's endpoints, and refuse if they serve."""
+    def _refuse_quorum_at_other_urls(self, known: Membership) -> None:
+        """Repeat the caller's `refuse_serving` with the members that it has not asked. They remain endpoints.
+
+        For example, the only configured endpoint is down, and the other two members still have a quorum.
+        """
         urls = unasked_urls(self.cluster, known.members)
         if urls and self.request.action.needs_outage:
             self.cluster.follow([*self.cluster.client.endpoints, *urls])
@@ -188,7 +204,7 @@ class RebuildPlanner:
         self.check_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
-        """Call `make_data` before any member has stopped. A failure is therefore a refusal."""
+        """Call `make_data` before any member has stopped. A failure gets the exit code for "nothing was changed"."""
         try:
             return make_data(replace(plan, stages_first=True), source, self.journal.directory)
         except Problem as problem:

@@ -1,4 +1,12 @@
-"""The goal of `restore`, `recover quorum`, `recover reset` and `recover data`: one cluster with the source's keys."""
+"""The goal of `restore`, `recover quorum`, `recover reset` and `recover data`: one cluster with the source's keys.
+
+The runner calls `require` after the last step, with a fresh survey of the members. It raises Problem unless:
+
+1. The wanted members are healthy, and the cluster has no others.
+2. Each has the cluster ID of the new data.
+3. Each has the source's keys.
+4. The servers that were stopped, and have not joined, are retired.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +35,7 @@ class RebuildGoal(Goal[ClusterPlan]):
     wanted: tuple[str, ...] = ()
     """The members of --only, or else of --members; empty for all."""
     gone: tuple[str, ...] = ()
+    """The members of --gone, which the new cluster must not list."""
 
     def require(self, survey: FinalState, plan: ClusterPlan | None) -> None:
         assert plan is not None
@@ -73,7 +82,7 @@ def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: C
     if leader.revision < plan.revision:
         raise Problem("goal-other-data", member=leader.name)
     followers = [cluster.caught_up(member.member.ID, member.name) for member in members if member.name != leader.name]
-    digest = plan.source_digest
+    digest = plan.source_digest  # empty, except in the journal of an earlier release that has removed the new db
     if plan.has_new_db and not digest:
         try:
             if have_hash_of_file(cluster, [leader, *followers], path, plan.revision):

@@ -5,6 +5,13 @@ must be reached, unless the operator has declared it lost with --gone.
 
 The *roster* is the member list that the running members, their files and balsadm's records yield together. With
 --members, the operator gives the list instead, for example to restore onto new hosts.
+
+The planner calls `detect_members`, and then `find_hosts`:
+
+    the member                      without --gone                   with --gone
+    responds                        is stopped                       refused
+    is down, on a reachable host    is stopped                       is left behind
+    has a host that is down         refused, and --gone is offered   is left behind
 """
 
 from __future__ import annotations
@@ -67,6 +74,7 @@ class HostFinder:
             return FoundMembers(self.request.members, Roster())
         gone = self.request.action.gone
         roster = take_roster(self.session, self.cluster, gone)
+        # `in_use`: running pods, whose files were not read.
         if roster.in_use and access is not None and access.open_unless_dry_run(roster.in_use):
             roster = take_roster(self.session, self.cluster, gone)
 
@@ -74,7 +82,7 @@ class HostFinder:
         if known is None or not known.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
         self._refuse_gone_that_responds(known, roster)
-        if roster.unexamined:
+        if roster.unexamined:  # hosts that could not be read, each with its failure
             _, first_failure = roster.unexamined[0]
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
@@ -121,7 +129,9 @@ class HostFinder:
         if not self.request.names_members:
             return []
         member_lists = [*self.serving_lists, *self.session.recorded[-1:]]
-        old = newest(listed for listed in member_lists if self.session.recorded_id in ("", listed.cluster_id))
+        if recorded_id := self.session.recorded_id:  # the cluster file says which cluster is meant
+            member_lists = [listed for listed in member_lists if listed.cluster_id == recorded_id]
+        old = newest(member_lists)
         if old is None:
             return []
         voters = [member for member in old.members if not member.is_learner]
@@ -157,7 +167,7 @@ class HostFinder:
                 "certificate-ended", code=REFUSED, name=member.name, date=date.fromtimestamp(expiry).isoformat()
             )
         try:
-            if installation.installer.owns_files:
+            if installation.installer.owns_files:  # k3s or a similar product
                 self._refuse_distribution(everyone, roster)
             return installation.require_control(Task.RESTORE)
         except HostUnreachable as problem:

@@ -1,8 +1,16 @@
 """The part of a rebuild's plan that is the same for every source: which servers stop, join, or are left behind.
 
-plan_hosts    before the source is chosen
-complete      once the plan has its source, before the prompt
-check_again   after the prompt, under the lock
+For example, with the members m1, m2 and m3, and `--gone=m3 --only=m1`:
+
+    ClusterPlan.hosts     m1, m2   are stopped
+    ClusterPlan.members   m1       forms the new cluster
+    ClusterPlan.gone      m3       is left behind, and must not serve: there would be two clusters
+
+`RebuildPlanner` calls three methods, in this order:
+
+    plan_hosts    before the source is chosen
+    complete      once the plan has its source, before the confirmation prompt
+    check_again   after the prompt, under the cluster's lock
 """
 
 from __future__ import annotations
@@ -53,7 +61,7 @@ class LayoutPlanner:
         known, request, stamp = found.known, self.request, self.journal.stamp
         wanted = wanted_members(self.output, known, only=request.only, gone=self.request.action.gone)
         present = [member for member in known.members if member.name not in self.request.action.gone]
-        if request.names_members:
+        if request.names_members:  # --members may move them to other addresses or hosts
             find_host = partial(self.finder.find_host, everyone=present, roster=found.roster)
             hosts, relocation = plan_relocation(
                 self.session, self.output, self.journal, request.ca_keys, present, wanted, find_host
@@ -85,6 +93,7 @@ class LayoutPlanner:
         for member in known.members:
             if member.name in self.request.action.gone:
                 gone.append(member if member.client_urls else self.finder.as_recorded(member))
+        # Old voters that --members leaves out count only if they could form a quorum by themselves.
         unlisted = self.finder.unlisted_majority(hosts)
         if unlisted and self.finder.serving_lists:  # the old cluster serves, and --members would not stop it
             require_silent(self.cluster, unlisted)
@@ -110,7 +119,10 @@ class LayoutPlanner:
         return [series_name(series_of(member.status.version)) for member in members if member.status]
 
     def check_again(self, prepared: ClusterPlan, planned: FoundMembers) -> ClusterPlan:
-        """Read the members and their hosts again under the lock, because they may have changed at the prompt."""
+        """Read the members and their hosts again under the lock, because they may have changed at the prompt.
+
+        `prepared` is the plan that the operator has confirmed, and `planned` are the members that it was made for.
+        """
         if self.request.action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
             raise quorum_refusal(self.session)
         fresh = self.finder.detect_members(fallback=planned.known)

@@ -7,6 +7,9 @@
     while data was being replaced            it is refused if a member with old data serves, or has more than the copy
     after all data was replaced              nothing is repeated
 
+`NewCluster` calls it on resuming. Its steps are STAGE (send the new db), STOP, FETCH (make *the copy* of the source
+member's data dir), APPLY and MAKE (turn that into new data), PLACE (replace the old data), and COMPARE.
+
 All functions raise Problem.
 """
 
@@ -33,7 +36,7 @@ _NEWEST: Final = "newest_member"
 def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
     """Return the finished steps whose results are outdated, the last one first."""
     plan, done = operation.plan, operation.journal.done
-    require_silent(operation.cluster, plan.gone)
+    require_silent(operation.cluster, plan.gone)  # a member that was declared lost may have come back
     if RebuildStep.STOP not in done:
         return (RebuildStep.STAGE,) if RebuildStep.STAGE in done else ()
     if not plan.is_from_survivor or RebuildStep.PLACE in done:
@@ -41,12 +44,17 @@ def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
 
     with_old_data = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
     newer = newer_logs(plan, operation.journal, operation.cluster, with_old_data) if RebuildStep.FETCH in done else []
-    if len(with_old_data) < len(plan.hosts):
+    is_partly_replaced = len(with_old_data) < len(plan.hosts)
+    if is_partly_replaced:
         _require_unused(operation, with_old_data, newer)
         return ()
-    if newer or any(supervisor_of(host).pid() for host in with_old_data):
+    if newer or any(_is_running(host) for host in with_old_data):
         return (RebuildStep.MAKE, RebuildStep.APPLY, RebuildStep.FETCH, RebuildStep.STOP)
     return ()
+
+
+def _is_running(host: MemberHost) -> bool:
+    return bool(supervisor_of(host).pid())
 
 
 def _require_unused(
@@ -56,6 +64,7 @@ def _require_unused(
     names = [host.name for host in hosts]
     require_silent(operation.cluster, [member for member in operation.plan.known if member.name in names])
     if newer:
+        # `command_to_start_over` names this member as the next source.
         operation.journal.write(RebuildStep.PLACE, StepState.BEGUN, **{_NEWEST: choose(newer).name})
         raise OutdatedError("copy-outdated", members=", ".join(log.name for log in newer))
 
@@ -66,7 +75,7 @@ def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
     The source may have the new cluster's ID by then, so that a member with an older log would be chosen.
     """
     plan, journal = operation.plan, operation.journal
-    chooses_source = plan.is_from_survivor and not plan.is_fixed
+    chooses_source = plan.is_from_survivor and not plan.is_fixed  # the command had no --from
     if chooses_source and RebuildStep.PLACE in journal.begun and COMMAND_LINE in journal.facts:
         source = journal.facts.get(_NEWEST, plan.source)
         return f"{operation.command_line} {command_line(f'--from={source}')}"

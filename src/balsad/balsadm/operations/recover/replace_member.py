@@ -10,6 +10,9 @@ With --print, the steps end after the empty log: the operator runs a script that
 
 A member that the cluster does not list joins as a learner, and is promoted once it has the data: a voter that does
 not respond yet would take the quorum from a cluster of one.
+
+The runner in engine/ executes `steps()`, and repeats an interrupted one. A step that returns a plan replaces
+`self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag.
 """
 
 from __future__ import annotations
@@ -85,6 +88,7 @@ class ReplaceMember(Operation[MemberPlan]):
         return MemberGoal(member=plan.member, script_dir=plan.script_dir)
 
     def displacement(self) -> Displacement | None:
+        """Name the data that is still to be moved aside, so that the data gate can check it for lost writes."""
         plan = self.plan
         if plan.script_dir or MemberStep.PLACE in self.journal.done:
             return None
@@ -95,9 +99,11 @@ class ReplaceMember(Operation[MemberPlan]):
         return nullcontext() if self.plan.script_dir else supervisor_of(self.plan.host).unlimited_start()
 
     def assumptions(self) -> object:
+        """The confirmation is void if the member has recovered or failed during the prompt."""
         return self.plan.was_healthy
 
     def listed_as(self, name: str) -> str:
+        """Return what selects the member now: its new ID once it is added, or its name; empty while it is unlisted."""
         if self.plan.new_id:
             return f"{self.plan.new_id:x}"
         return name if self.plan.was_listed else ""
@@ -148,7 +154,7 @@ class ReplaceMember(Operation[MemberPlan]):
         )
 
     def _needs_backup(self) -> bool:
-        """Whether a write may be lost. Once the first step has begun, the journal decides, so that the steps stay."""
+        """Whether a write may be lost. A resumed operation keeps its first decision, and so its list of steps."""
         if MemberStep.BACK_UP in self.journal.begun or MemberStep.STOP in self.journal.begun:
             return MemberStep.BACK_UP in self.journal.begun
         return not rules_out_loss(self.journal)

@@ -1,5 +1,7 @@
 """Looks for newer data at the addresses that the members had before they were moved. Changes nothing.
 
+The planner of a rebuild calls it if balsadm has chosen the source itself: without --from and --members.
+
 the former host                              the rebuild
 has a newer log or db of this cluster        is refused, and both places are named
 is up, and refuses the login                 is refused until the operator gets access, or names the source

@@ -1,15 +1,15 @@
-"""Verifies the survivor whose data a new cluster gets.
+"""Verifies, for the planner of a rebuild, that the data of the member with the newest log restores.
 
-The best log can belong to a damaged db file. So the member's files are copied and restored on this machine. A copy of
-a running member's files may be inconsistent without any damage; a valid snapshot from its API then counts instead.
+That member's db file may be damaged. So its files are copied to this machine, and its log is applied to the copy:
 
-    evidence                             left beside the journal
-    files that did not change            a `StableCopy`, from which the planner makes the new data
-    files that changed during the copy   nothing
-    a snapshot, after its files failed   nothing
-    a snapshot of a running pod          that snapshot, as a backup
+    the copy                                 the member    `VerifiedSource.copy`
+    restores, and the files did not change   is accepted   is kept: the planner makes the new data from it
+    restores, but the files changed          is accepted   None
+    fails, but its API sends a snapshot      is accepted   None: it runs, so the copy may just be inconsistent
+    fails, and there is no valid snapshot    is rejected
 
-Without a stable copy, the operation copies the member's files once it has stopped.
+A running pod is asked for a snapshot first, because opening its files needs the operator's confirmation.
+With None, the operation copies the member's files once it has stopped.
 """
 
 from __future__ import annotations
@@ -60,6 +60,7 @@ class VerifiedSource:
     """The oldest release that opens its data."""
     copy: StableCopy | None = None
     all_logs: Sequence[DataPosition] = ()
+    """The logs of all members, also the unreadable ones, for the report."""
     damage: Mapping[str, str] = field(default_factory=dict)
     """By name: why members with an equally good log were rejected."""
 
@@ -82,8 +83,9 @@ class SourceVerifier:
     hosts: Sequence[MemberHost]
 
     def first_intact(self, logs: Sequence[DataPosition], best: DataPosition, wanted: str) -> VerifiedSource:
-        """Return the first member whose log equals `best` and whose data restores. `wanted` allows only that member.
+        """Return the first member whose log equals `best` and whose data restores.
 
+        `best` must be one of `logs`. `wanted` is the name in --from, or empty. With a name, only `best` is tried.
         A shorter log may lack acknowledged writes, so it is never a fallback: the operator must name it.
         """
         equals = [log for log in logs if log.cluster_id == best.cluster_id and log.end == best.end]
@@ -98,10 +100,10 @@ class SourceVerifier:
 
     def _verify(self, log: DataPosition) -> VerifiedSource:
         """Verify a member by its files or by its snapshot. Raises _DamagedError."""
-        # `is_reported`: only the API has shown this log, because opening a running pod's files needs a confirmation.
-        # Those files are unchecked, and may not outlast the stop, so its snapshot is kept.
-        keep_as = self.journal.path(_BACKUP) if log.is_reported else None
-        if log.is_reported and (source := self._verify_snapshot(log, keep_as)):
+        is_running_pod = log.is_reported
+        # A pod's files are unchecked, and may not outlast the stop, so its snapshot is kept as a backup.
+        keep_as = self.journal.path(_BACKUP) if is_running_pod else None
+        if is_running_pod and (source := self._verify_snapshot(log, keep_as)):
             return source
         try:
             return self._copy_and_restore(log)
@@ -136,21 +138,24 @@ class SourceVerifier:
         self.journal.discard(SNAPSHOT)
 
     def _verify_snapshot(self, log: DataPosition, keep_as: str | None) -> VerifiedSource | None:
-        """Download and verify the member's snapshot. Returns None if it does not run, or sends no valid one."""
+        """Verify a snapshot from any of the member's URLs. Returns None if it does not run, or sends no valid one."""
         member = next(member for member in self.known.members if member.name == log.name)
         for url in member.client_urls:
-            with suppress(RequestError), ignored("does-not-restore"):
+            with suppress(RequestError), ignored("does-not-restore"):  # after either failure, try the next URL
                 status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
-                if status.header.cluster_id != log.cluster_id:
-                    continue
-                sender = MemberStatus(Member(name=log.name), endpoint=url, status=status)
-                with self._temporary_snapshot(sender) as path:
-                    verify_source(path, log.name)
-                    source = VerifiedSource(log=log, data_version=storage_version(path))
-                    if keep_as is not None:
-                        os.replace(path, keep_as)
-                return source
+                if status.header.cluster_id == log.cluster_id:
+                    sender = MemberStatus(Member(name=log.name), endpoint=url, status=status)
+                    return self._download_and_verify(log, sender, keep_as)
         return None
+
+    def _download_and_verify(self, log: DataPosition, sender: MemberStatus, keep_as: str | None) -> VerifiedSource:
+        """Verify one snapshot. It is then moved to the path `keep_as`, or else deleted."""
+        with self._temporary_snapshot(sender) as path:
+            verify_source(path, log.name)
+            source = VerifiedSource(log=log, data_version=storage_version(path))
+            if keep_as is not None:
+                os.replace(path, keep_as)
+        return source
 
     @contextmanager
     def _temporary_snapshot(self, member: MemberStatus) -> Iterator[str]:

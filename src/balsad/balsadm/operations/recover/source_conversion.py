@@ -3,6 +3,13 @@
     verify the source -> record where it ends -> compact it -> check the quota and the disks -> write the archives
 
 The planner calls it before any member stops. Only for a survivor whose files still change does a later step call it.
+
+Two flags tell the three kinds of source apart:
+
+    source                     `source.is_from_member`   `plan.is_from_survivor`   over the quota
+    a member's intact data     yes                       yes                       accepted
+    a member's salvaged data   yes                       no                        refused
+    a backup or a file         no                        no                        refused
 """
 
 from __future__ import annotations
@@ -17,6 +24,7 @@ from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
@@ -62,14 +70,10 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
     if not plan.is_from_survivor:  # A survivor's data is accepted anyway: a full cluster is better than none.
         require_quota(db, source.name, quota_bytes)
     on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
-    if plan.origin is not None and plan.origin.is_member:
+    if plan.origin is not None and plan.origin.is_member:  # the backup target will record where the source ended
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
 
-    # The keys of the v2 API are not in a db file, so only a whole data dir can supply them.
-    data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
-    v2, leaves_v2_keys = V2State(), False
-    if data_dir and supports_v2(plan.former_version):
-        v2, leaves_v2_keys = carried_over(data_dir, hosts)
+    v2, leaves_v2_keys = _read_v2_keys(plan, source, directory, hosts)
     record_kept(directory, v2)
 
     data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False, v2_tree=v2.saved)
@@ -81,6 +85,19 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
         has_v2_keys=leaves_v2_keys,
         keeps_v2=not leaves_v2_keys,
     )
+
+
+def _read_v2_keys(
+    plan: ClusterPlan, source: SourceFile, directory: str, hosts: list[MemberHost]
+) -> tuple[V2State, bool]:
+    """Return the keys of the v2 API that the new members get, and whether any others are left behind.
+
+    They are not in a db file, so only a whole data dir can supply them.
+    """
+    data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
+    if data_dir and supports_v2(plan.former_version):
+        return carried_over(data_dir, hosts)
+    return V2State(), False
 
 
 def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan:

@@ -1,4 +1,14 @@
-"""Verifies the result of `recover space` on each voter."""
+"""Verifies the result of `recover space` on each voter.
+
+The runner calls `require` after the last step. Clients keep writing, so a defragmented file need not be smaller than in
+`survey.baseline`, the state before the operation. The first matching row decides:
+
+    the db file                          counts as defragmented
+    has shrunk                           yes
+    has an unknown amount of free space  only if the member's metrics count a defragmentation
+    is mostly free space                 no
+    is mostly used                       unless the metrics count none; unreadable metrics are no objection
+"""
 
 from __future__ import annotations
 
@@ -30,7 +40,7 @@ class SpaceGoal(Goal[SpacePlan]):
             was_healthy = f"{member.member.ID:x}" in survey.baseline.healthy
             if member.member.isLearner or not was_healthy or member.status is None:
                 continue
-            if not self.keeps_history and plan.revision > 1:
+            if not self.keeps_history and plan.revision > 1:  # there is no history below the first revision
                 _require_compacted(survey.cluster, member, plan.revision)
             _require_defragmented(survey, member)
 

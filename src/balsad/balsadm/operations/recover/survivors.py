@@ -2,6 +2,9 @@
 
 A survivor's log extends past its commit index, and some of those entries were acknowledged. So all of it is applied,
 whereas `etcd --force-new-cluster` would truncate it.
+
+A rebuild calls `survey`, `choose` and `db_of`, in this order. As in Raft, the term counts first: of two logs that end
+at term 2, index 90 and at term 3, index 80, the second is newer.
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | No
 def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = "") -> Survivor:
     """Return the member named `wanted`, or else the one with the newest log, preferably of the cluster `cluster_id`.
 
+    An empty `wanted` or `cluster_id` states no preference.
     Raises Problem if it has no readable log, or if the logs of its cluster contradict each other.
     """
     candidates = [survivor for survivor in survivors if not wanted or survivor.name == wanted]

@@ -2,6 +2,15 @@
 
 They are stored in a member's log and .snap files, not in its db file. So a snapshot has none, and a comparison of db
 files does not see them.
+
+The calls, in their order:
+
+    when                         call                    purpose
+    the new data is made         `carried_over`          read the source's v2 keys
+                                 `record_kept`           store them beside the journal, for `read_kept`
+    before old data is replaced  `V2Comparison.losses`   find the members that have others, to announce that loss
+
+A `V2State` has the serialized keys in `saved`, which is empty without any. Damaged files make it not `is_complete`.
 """
 
 from __future__ import annotations
@@ -82,7 +91,10 @@ class V2Comparison:
     def losses(
         self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], kept: V2State, log: DataPosition | None
     ) -> list[V2Loss]:
-        """Return a loss for each member with v2 keys that `kept` lacks. `log` is the one whose whole tree is kept."""
+        """Return a loss for each member with v2 keys that `kept` lacks.
+
+        `log` is the source's, if all its v2 keys are kept. Members that are behind it are skipped; with None, none is.
+        """
         members = []
         for host, position in zip(hosts, positions, strict=True):
             if log is None or not _is_covered(position, log):
