@@ -77,9 +77,10 @@ class Comparer:
         and stored in the search, and it is screened again.
         """
         suspicion = self._screener.find_suspicion(read)
-        if suspicion is None or not read.has_unread_log:
-            return read, suspicion
-        if is_settled(read.copy, self.current.data):  # not worth the transfer
+        if suspicion is None:
+            return read, None
+        is_log_worth_reading = read.has_unread_log and not is_settled(read.copy, self.current.data)
+        if not is_log_worth_reading:
             return read, suspicion
         whole = self.search.with_log(read)
         self.search.update(read, whole)  # its log is also evidence about the other copies
@@ -151,7 +152,8 @@ class Comparer:
         copy = replace(copy, comparison=comparison, is_leftover=is_leftover(copy, data.now))
         origin = self.search.origin_of(read.host) if read is not None and copy.is_server else None
         relation = relate(copy, screening, data, origin)
-        if not comparison.is_related and screen.have_peers_started_empty(screening, self.search.facts.members):
+        shares_no_history = not comparison.is_related
+        if shares_no_history and screen.have_peers_started_empty(screening, self.search.facts.members):
             relation = Relation.PREDECESSOR  # the member list shows what `relate` can only infer from file times
         return replace(copy, relation=relation, is_settled=is_settled(copy, data))
 
@@ -179,7 +181,7 @@ class Comparer:
         without any evidence of a loss. Such a copy stays CONTAINED, and the report names it as skipped.
         """
         if screen.find_sign(copy, screening, self.current.data) in screen.PRECAUTIONS:
-            self.search.skip(copy.name, unknown.reason)
+            self.search.report_omission(copy.name, unknown.reason)
             return copy
         return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)
 

@@ -1,13 +1,13 @@
 """`with_copies`: finds the copies of a cluster's data, and determines which have writes that the cluster lacks.
 
-The files of failed members are always read. The search for former members, old directories, snapshots and backups is
-left out only in the usual outage: a quorum serves, a member has failed, and nothing suggests a second history.
-
-A *rival* is a running server with another history than the cluster. A file that cannot be read is named, and skipped.
-
 The survey calls this after it has visited the members' hosts. A copy is a stopped server's data, an old directory, a
 snapshot or a backup. Each is compared with the *current* data: the serving members', or else the newest intact log.
-`doctor` also calls `with_divergent_members`, after it has compared the members' hashes.
+
+    quick check   reads only the failed members. It is enough if a quorum serves, and seems to have all their writes.
+    full search   otherwise: finds all copies, then reads the current data, then compares them
+
+`search` collects the copies that were read, and the notes for the report about what was left out.
+A *rival* is a running server with another history than the cluster.
 """
 
 from __future__ import annotations
@@ -40,28 +40,131 @@ def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, 
     """Add the copies, each with its relation, to the facts. Raises Problem if the cluster stops serving meanwhile."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    if _is_usual_outage(search):
-        current = Current.find(search) if search.found else None
-        if current is None or not _may_lack_writes(search, current):  # a search would only delay the repair
-            return _facts_with(search, [read.copy for read in search.found], _count_discarded(search, current))
+    if _is_usual_outage(search):  # a full search would delay the repair
+        result = _quick_check(search)
+        if result is not None:
+            return result
+    return _full_search(search, uses_ssh=uses_ssh)
+
+
+def _quick_check(search: CopySearch) -> Facts | None:
+    """Return the facts with only the failed members as copies; None if the cluster may lack one of their writes."""
+    current = Current.find(search) if search.found else None
+    if current is not None and _may_lack_writes(search, current):
+        return None
+    return _facts_with(search, [read.copy for read in search.found], _count_discarded(search, current))
+
+
+def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
+    """Return the facts with all copies on the hosts and in the backups."""
     search.read_other_copies()
-    # A transfer takes longer than a survey may.
-    with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):
+    with ExitStack() as scratch, visiting(DISK_WORK_S, uses_ssh=uses_ssh):  # transfers need a longer timeout
         backups = _list_backups(search)
-        if not (search.hosts or search.found or backups or search.facts.rivals):
+        has_anything_to_read = any((search.hosts, search.found, backups, search.facts.rivals))
+        if not has_anything_to_read:
             return _facts_with(search, copies=[], discarded={})
-        current = Current.find(search)
-        if search.packed:  # compressed snapshots; the current data decides which are worth unpacking
-            open_packed(search, None if current is None else current.data, scratch)
-            current = Current.find(search)  # it must be read after all copies, and may now be one of the archives
+        if search.packed:
+            _open_compressed_snapshots(search, scratch)
+        current = Current.find(search)  # after all copies, or one of them could seem ahead of a running cluster
         discarded = _count_discarded(search, current)
         return _facts_with(search, _relate_all(search, current, backups), discarded)
+
+
+def _open_compressed_snapshots(search: CopySearch, scratch: ExitStack) -> None:
+    """Add those to the search that a preliminary reading of the current data shows to be worth a transfer."""
+    preliminary = Current.find(search)
+    open_packed(search, None if preliminary is None else preliminary.data, scratch)
 
 
 def _facts_with(search: CopySearch, copies: Sequence[DataCopy], discarded: dict[str, int]) -> Facts:
     """Return the facts with these results, and with everything that the search has skipped."""
     unread = tuple(dict.fromkeys([*search.facts.unread, *search.unread]))
     return replace(search.facts, copies=tuple(copies), discarded_writes=discarded, are_copies_read=True, unread=unread)
+
+
+def _is_usual_outage(search: CopySearch) -> bool:
+    """Whether a member has failed in a cluster that has a quorum and no rival."""
+    facts = search.facts
+    has_failed_member = len(search.case.having(Condition.SERVING)) < len(facts.members)
+    return facts.has_quorum and has_failed_member and not facts.rivals
+
+
+def _may_lack_writes(search: CopySearch, current: Current) -> bool:
+    """Whether a cheap reading suggests that a failed member has writes which the cluster lacks."""
+    return any(Screener(search, current).find_suspicion(read) for read in search.found)
+
+
+def _list_backups(search: CopySearch) -> list[BackupCopy]:
+    if search.has_backups:
+        with search.skipping("latest"):
+            return list(stored_timelines(search.sources.backups, search.facts))
+    return []  # there are none, or `skipping` has caught and recorded a failed read
+
+
+def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[BackupCopy]) -> list[DataCopy]:
+    """Return the current data, and then each copy of this cluster with its relation to it."""
+    if current is None:  # there is nothing to compare with
+        salvaged = (salvage_if_it_could_win(search, read, None) for read in search.found)
+        return [copy for copy, _keys in salvaged]
+
+    comparer = Comparer(search, current)
+    copies = [comparer.compare_rival(rival) for rival in search.facts.rivals if rival.name != current.copy.name]
+    done = {current.copy.name, *(copy.name for copy in copies)}
+    copies += comparer.relate_files([read for read in search.found if read.copy.name not in done])
+    copies += map(comparer.relate_backup, backups)
+    if _is_replaced_data_missing(search.facts, current, copies):
+        text = search.sources.output.text
+        search.report_omission(text("copy.replaced"), text("copy.replaced-unknown"))
+        copies += _unsearched_places(search)  # it may be in one of them
+    for copy in copies:
+        if copy.relation is Relation.FOREIGN:
+            search.report_omission(copy.name, search.sources.output.text("copy.foreign"))
+    return [current.copy, *(copy for copy in copies if copy.relation is not Relation.FOREIGN)]
+
+
+def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, int]:
+    """Count, by member, the writes that --force-new-cluster has cut from each log."""
+    logs = [read.position for read in search.found]
+    # That flag removes all other members. Without such a trace, a serving member's log is not worth its transfer.
+    may_be_forced = search.has_leads or len(search.facts.members) == 1
+    if may_be_forced and current is not None and current.log is not None:
+        logs.append(current.log)
+    counts = {}
+    for log in logs:
+        if count := count_discarded(log, logs):
+            counts[log.name] = count
+    return counts
+
+
+def _is_replaced_data_missing(facts: Facts, current: Current, copies: Sequence[DataCopy]) -> bool:
+    """Whether a recent restore by hand has replaced data that is not among the copies."""
+    serves_restored_data = facts.has_quorum and current.data.is_restored_by_hand
+    if not serves_restored_data:
+        return False
+    if has_old_data(current.data):  # the restore was over a week ago
+        return False
+    if current.data.choices.marks:  # the operator has chosen the restored data since
+        return False
+    return not any(_may_be_replaced_data(copy, current) for copy in copies)
+
+
+def _unsearched_places(search: CopySearch) -> list[DataCopy]:
+    """Represent each place whose search has hung as a copy of unknown content."""
+    unknown = Unknown(search.sources.output.text("copy.skipped-hung"))
+    return [
+        DataCopy(kind=CopyKind.DIRECTORY, name=name, mark=name, relation=Relation.UNKNOWN, unknown=unknown)
+        for name in search.hung_places
+    ]
+
+
+def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
+    """Whether it is a data directory that may have writes which the cluster lacks, or is from before the restore."""
+    if copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
+        return False
+    return copy.is_missed or screen.predates(copy, current.data)
+
+
+# ---- a second entry point, for `doctor` after it has compared the members' hashes
 
 
 def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
@@ -93,82 +196,3 @@ def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
         return facts
     others = (other for other in facts.copies if other.name != copy.name)
     return replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))
-
-
-def _is_usual_outage(search: CopySearch) -> bool:
-    """Whether a member has failed in a cluster that has a quorum and no rival."""
-    facts = search.facts
-    if not facts.has_quorum or facts.rivals:
-        return False
-    return len(search.case.having(Condition.SERVING)) < len(facts.members)
-
-
-def _may_lack_writes(search: CopySearch, current: Current) -> bool:
-    """Whether a cheap reading suggests that a failed member has writes which the cluster lacks."""
-    return any(Screener(search, current).find_suspicion(read) for read in search.found)
-
-
-def _list_backups(search: CopySearch) -> list[BackupCopy]:
-    if search.has_backups:
-        with search.skipping("latest"):
-            return list(stored_timelines(search.sources.backups, search.facts))
-    return []  # there are none, or `skipping` has caught and recorded a failed read
-
-
-def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[BackupCopy]) -> list[DataCopy]:
-    """Return the current data, and then each copy of this cluster with its relation to it."""
-    if current is None:  # there is nothing to compare with
-        salvaged = (salvage_if_it_could_win(search, read, None) for read in search.found)
-        return [copy for copy, _keys in salvaged]
-
-    comparer = Comparer(search, current)
-    copies = [comparer.compare_rival(rival) for rival in search.facts.rivals if rival.name != current.copy.name]
-    done = {current.copy.name, *(copy.name for copy in copies)}
-    copies += comparer.relate_files([read for read in search.found if read.copy.name not in done])
-    copies += map(comparer.relate_backup, backups)
-    copies += _unseen_after_restore(search, current, copies)
-    for copy in copies:
-        if copy.relation is Relation.FOREIGN:
-            search.skip(copy.name, search.sources.output.text("copy.foreign"))
-    return [current.copy, *(copy for copy in copies if copy.relation is not Relation.FOREIGN)]
-
-
-def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, int]:
-    """Count, by member, the writes that --force-new-cluster has cut from each log."""
-    logs = [read.position for read in search.found]
-    # That flag removes all other members. Without such a trace, a serving member's log is not worth its transfer.
-    may_be_forced = search.has_leads or len(search.facts.members) == 1
-    if may_be_forced and current is not None and current.log is not None:
-        logs.append(current.log)
-    counts = {}
-    for log in logs:
-        if count := count_discarded(log, logs):
-            counts[log.name] = count
-    return counts
-
-
-def _unseen_after_restore(search: CopySearch, current: Current, copies: Sequence[DataCopy]) -> list[DataCopy]:
-    """Tell the operator if the data that a recent restore by hand has replaced was not found.
-
-    Each place whose search has hung may hide that data, and is returned as a copy of unknown content.
-    """
-    data, text = current.data, search.sources.output.text
-    if not search.facts.has_quorum or not data.is_restored_by_hand:
-        return []
-    if has_old_data(data) or data.choices.marks:  # it was long ago, or the operator has chosen this data since
-        return []
-    if any(_may_be_replaced_data(copy, current) for copy in copies):
-        return []
-    search.skip(text("copy.replaced"), text("copy.replaced-unknown"))
-    unknown = Unknown(text("copy.skipped-hung"))
-    return [
-        DataCopy(kind=CopyKind.DIRECTORY, name=name, mark=name, relation=Relation.UNKNOWN, unknown=unknown)
-        for name in search.hung_places
-    ]
-
-
-def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
-    """Whether it is a data directory that may have writes which the cluster lacks, or is from before the restore."""
-    if copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
-        return False
-    return copy.is_missed or screen.predates(copy, current.data)

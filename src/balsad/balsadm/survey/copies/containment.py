@@ -9,11 +9,11 @@ what the logs and a few sampled writes have shown before the comparison.
 
 relations.py asks this first for each compared copy. The first row that applies decides:
 
-    the copy                                              can be given up
-    is a member whose history contradicts the cluster's   no
-    cannot be an earlier state of the cluster             if it has no changes of its own
-    was compared only as a precaution                     yes
-    anything else: the hard case                          unless `_may_have_lost_keys`
+    the copy                                              the operator must decide
+    is a member whose history contradicts the cluster's   yes
+    cannot be an earlier state of the cluster             if it has changes of its own
+    was compared only as a precaution                     no
+    anything else: the hard case                          if `_may_have_lost_keys`
 """
 
 from __future__ import annotations
@@ -25,15 +25,20 @@ from balsad.balsadm.survey.copies.screen import PRECAUTIONS, Screening, find_con
 
 def is_contained(copy: DataCopy, theirs: Side, screening: Screening, current: CurrentData) -> bool:
     """Whether nothing shows that the copy has a write which the current data has never had."""
-    # This rule precedes those about keys: a member with another history cannot rejoin, even with equal keys.
+    return not _needs_decision(copy, theirs, screening, current)
+
+
+def _needs_decision(copy: DataCopy, theirs: Side, screening: Screening, current: CurrentData) -> bool:
+    """Apply the table above, with one return for each row."""
     if copy.kind is CopyKind.MEMBER and find_contradiction(screening, current.position) is not None:
-        return False
-    if not theirs.is_continued:
-        return not _has_own_changes(copy, theirs)
+        return True  # it cannot rejoin, even with equal keys
+    may_be_earlier_state = theirs.is_continued
+    if not may_be_earlier_state:
+        return _has_own_changes(copy, theirs)
     if find_sign(copy, screening, current) in PRECAUTIONS:
         # Such as a recent `cp -a` of a data directory. Nothing suggests a restore, so clients have deleted its keys.
-        return True
-    return not _may_have_lost_keys(theirs, screening)
+        return False
+    return _may_have_lost_keys(theirs, screening)
 
 
 def _may_have_lost_keys(theirs: Side, screening: Screening) -> bool:
@@ -53,7 +58,7 @@ def may_have_only_expired_keys(side: Side) -> bool:
 
 
 def _has_own_changes(copy: DataCopy, theirs: Side) -> bool:
-    """Whether a copy that is not continued has keys, newer versions, users, roles or deletions of its own."""
+    """Whether a copy of another or a longer history has keys, newer versions, users, roles or deletions of its own."""
     if any((theirs.own, theirs.own_v2, theirs.further, theirs.users, theirs.roles)):
         return True
     # Undoing a deletion is why people restore, so the deletions in a file do not count.

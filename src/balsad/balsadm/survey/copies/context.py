@@ -51,9 +51,9 @@ class SearchContext:
             pass  # the operator has ruled out ssh
         except (Problem, OSError, RequestError) as error:
             problem = self.session.problem_of(error)
-            self.skip(name, self.sources.output.text.reason(problem.id, problem.facts))
+            self.report_omission(name, self.sources.output.text.reason(problem.id, problem.facts))
 
-    def skip(self, name: str, reason: str) -> None:
+    def report_omission(self, name: str, reason: str) -> None:
         """Record for the report that a copy or a place was left out."""
         self.unread.append(Unread(source="copies", about=name, reason=reason.rstrip("."), is_fault=False))
 

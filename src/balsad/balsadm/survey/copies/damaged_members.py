@@ -22,23 +22,23 @@ def salvage_if_it_could_win(
 
     Any other copy is returned as it is, without keys. `newest` is the best intact data, if there is any.
     """
-    copy = read.copy
-    if copy.kind is not CopyKind.MEMBER or not copy.is_damaged:
-        return copy, None
-    if len(search.found) <= 1 and not search.has_backups:  # the only source needs no rank
-        return copy, None
-    if not needs_new_cluster(search.case):  # the member will get its data from the leader
-        return copy, None
-    if newest is not None and _is_behind(read.position, newest):
-        return copy, None
-    search.sources.output.status("copy.salvages", name=copy.name)
-    with search.skipping(copy.name):
-        return reading.salvaged(read)
-    return copy, None  # the salvage has failed, and `skipping` has recorded why
+    if _could_be_best_source(search, read, newest):
+        search.sources.output.status("copy.salvages", name=read.copy.name)
+        with search.skipping(read.copy.name):  # catches a failure, and records it for the report
+            return reading.salvaged(read)
+    return read.copy, None
+
+
+def _could_be_best_source(search: CopySearch, read: ReadCopy, newest: DataPosition | None) -> bool:
+    """Whether it is a damaged member that competes with other copies to become the source of a new cluster."""
+    is_damaged_member = read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged
+    has_competitors = len(search.found) > 1 or search.has_backups
+    if is_damaged_member and has_competitors and needs_new_cluster(search.case):
+        return newest is None or not _is_behind(read.position, newest)
+    return False
 
 
 def _is_behind(position: DataPosition, newest: DataPosition) -> bool:
     """Whether two intact logs show that the newest has everything."""
-    if not (newest.has_log and position.has_log) or position.is_log_truncated:
-        return False
-    return position.end <= newest.end and has_same_history(position, newest)
+    are_logs_usable = newest.has_log and position.has_log and not position.is_log_truncated
+    return are_logs_usable and position.end <= newest.end and has_same_history(position, newest)

@@ -45,9 +45,9 @@ def _list_host(context: SearchContext, host: MemberHost) -> HostListing | None:
         listing = list_copies(host)
         context.origin_of(host)  # cached for `select_files`, which would ask one host after the other
         for path, reason in listing.skipped:
-            context.skip(reading.name_of_path(host, path), text(f"copy.skipped-{reason}"))
+            context.report_omission(reading.name_of_path(host, path), text(f"copy.skipped-{reason}"))
         if listing.has_backup_job and not context.has_backups:
-            context.skip(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
+            context.report_omission(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
         return listing
     return None  # the host could not be read
 
@@ -76,7 +76,7 @@ def select_files(
         for file in old[:_DIRECTORIES_MAX]:
             files[host.ssh, file.path] = FoundFile(CopyKind.DIRECTORY, host, file)
         if len(old) > _DIRECTORIES_MAX:
-            context.skip(host.place, context.sources.output.text("copy.skipped-too-many"))
+            context.report_omission(host.place, context.sources.output.text("copy.skipped-too-many"))
         for file in worth_reading(listing, context.origin_of(host)):
             files[host.ssh, file.path] = FoundFile(CopyKind.SNAPSHOT, host, file)
     return list(files.values())
@@ -109,7 +109,7 @@ def accept_file(context: SearchContext, kind: CopyKind, name: str, read: ReadCop
     """
     if read is None:
         if kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
-            context.skip(name, context.sources.output.text("copy.foreign"))
+            context.report_omission(name, context.sources.output.text("copy.foreign"))
         return None
     if not context.case.can_serve:  # it may become the source of a new cluster
         read = context.with_log(read)

@@ -1,13 +1,19 @@
 """`LaterStates`: lets the earlier copies of a history take the result of its newest one.
 
-Ten daily snapshots from before a restore all differ from the cluster in the same way. The newest is compared with the
-cluster and recorded here. For each of the others, a few pages usually show that the newest is a later state of it.
+Ten daily snapshots from before a restore all differ from the cluster in the same way. Comparing all keys costs a
+transfer, so only the newest is compared with the cluster. Another copy takes its result after three independent tests:
+
+    _has_reusable_result   the newest copy's result also holds for its earlier states
+    _may_stand_in_for      its kind and age allow it to represent the other copy
+    _is_later_state        their data shows one history; a few pages are usually enough
+
+If a test fails, the other copy is simply compared with the cluster itself.
 """
 
 from __future__ import annotations
 
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.history.comparison import KeySet, Side, compare
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
 from balsad.balsadm.survey.copies.log_evidence import is_log_continued
@@ -38,11 +44,8 @@ class LaterStates:
         if read.may_have_v2_keys:  # the sampled writes say nothing about them
             return None
         for later in self._recorded:
-            if read.copy.is_server and not later.copy.is_server:
-                continue  # a server needs a repair of its own
-            # A leftover is a file that was last written over a week ago.
-            if is_leftover(later.copy, self._now) and not is_leftover(read.copy, self._now):
-                continue  # the old file may be of an earlier installation, which a compaction can hide
+            if not _may_stand_in_for(later.copy, read.copy, self._now):
+                continue
             with self._search.skipping(later.copy.name):  # a failed read is recorded, and the loop continues
                 if self._is_later_state(later, read):
                     return later.copy
@@ -50,7 +53,7 @@ class LaterStates:
 
     def record(self, read: ReadCopy) -> None:
         """Keep a copy whose result also holds for its earlier states. Free the keys of any other."""
-        if _holds_for_earlier_states(read.copy):
+        if _has_reusable_result(read.copy):
             self._recorded.append(read)
         else:
             self._keys.pop(read.copy.name, None)
@@ -68,29 +71,54 @@ class LaterStates:
         screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
         if not screen.may_be_earlier_state(screening, later.position):
             return False
-        if screen.has_last_write(screening) or is_log_continued(read.position, later.position):
+        if screen.has_last_write(screening):  # in the db file of `later`
             return True
+        if is_log_continued(read.position, later.position):  # that write is in the log of `later`
+            return True
+        return self._is_later_state_by_keys(later, read)  # `later` may have compacted that write
 
-        # Its last write may have been compacted in `later`, so only all keys can decide.
+    def _is_later_state_by_keys(self, later: ReadCopy, read: ReadCopy) -> bool:
+        """Read all keys of both copies, and decide whether further writes can have turned `read` into `later`."""
         later_keys, keys = self.keys_of(later), self.keys_of(read)
         if isinstance(later_keys, Unknown) or isinstance(keys, Unknown):
             return False
-        # The differences on the side of `read`. It `is_continued` if later writes can explain them all.
-        side = compare(later_keys, keys).theirs
-        if read.copy.kind is CopyKind.SNAPSHOT:
-            return side.is_continued  # a cluster keeps running after a snapshot, and deletes some of its keys
-        return may_have_only_expired_keys(side)  # a history may have ended in this directory, so its own keys count
+        differences = compare(later_keys, keys).theirs
+        if read.copy.kind is CopyKind.SNAPSHOT:  # a cluster keeps running after a snapshot, and may delete any key
+            return _may_be_merely_behind(differences)
+        # A history may have ended in this directory, so a key that only it has may be lost.
+        return may_have_only_expired_keys(differences)
+
+
+def _may_stand_in_for(later: DataCopy, earlier: DataCopy, now: float) -> bool:
+    """Whether the kinds and ages of two copies allow one to represent the other."""
+    if earlier.is_server and not later.is_server:
+        return False  # a server needs a repair of its own
+    if is_leftover(later, now):
+        # A file that is over a week old may be of an earlier installation. It represents only other such files.
+        return is_leftover(earlier, now)
+    return True
+
+
+def _has_reusable_result(copy: DataCopy) -> bool:
+    """Whether the earlier states of this copy may take its result."""
+    has_borrowed_result = bool(copy.continued_by)
+    if has_borrowed_result:
+        return False  # the copy that it came from is already recorded
+    is_reliable = copy.is_trusted and not copy.is_damaged  # trusted: no other user could have written it
+    return is_reliable and _holds_for_earlier_states(copy)
 
 
 def _holds_for_earlier_states(copy: DataCopy) -> bool:
-    """Whether the earlier states of this copy may take its result."""
-    if copy.continued_by:  # the copy from which it has its result is already recorded
-        return False
-    if copy.is_damaged or not copy.is_trusted:
-        return False  # it must not hide an intact copy, or one that no other user could have written
+    """Decide for each kind of result: not compared, has no lost write, or may have one."""
     if copy.comparison is None:
-        return copy.is_settled  # if it was declined or is too old to matter, so are its earlier states
-    if copy.relation is Relation.CONTAINED:
-        # A copy of another history may be contained because it has deleted keys that an earlier one still has.
-        return copy.comparison.theirs.is_continued
+        return copy.is_settled  # it was declined or is too old to matter, and so are its earlier states
+    has_no_lost_write = copy.relation is Relation.CONTAINED
+    if has_no_lost_write:
+        # In another history, it may just have deleted the lost keys, which an earlier copy still has.
+        return _may_be_merely_behind(copy.comparison.theirs)
     return True
+
+
+def _may_be_merely_behind(differences: Side) -> bool:
+    """Whether later writes to the other data can explain all of a copy's differences from it."""
+    return differences.is_continued

@@ -58,7 +58,9 @@ def follow_leads(context: SearchContext, leads: Iterable[KnownMember]) -> list[I
     session, facts = context.session, context.facts
     selected, excess = select_leads(facts, leads)
     for lead in excess:
-        context.skip(f"{lead.name} ({address(lead.peer_urls[0])})", context.sources.output.text("copy.too-many-leads"))
+        context.report_omission(
+            f"{lead.name} ({address(lead.peer_urls[0])})", context.sources.output.text("copy.too-many-leads")
+        )
 
     def inspect(lead: KnownMember) -> Installation:
         # If a listed member has taken over the name, the cluster file describes its host, and not the lead's.

@@ -68,4 +68,4 @@ def report_other_data_dirs(context: SearchContext) -> None:
     for member in context.case.having(Condition.SERVING):
         problem = context.installations[member.name].problem if member.name in context.installations else None
         if problem is not None and problem.id == "data-dir-differs":
-            context.skip(member.name, member.host.reason)
+            context.report_omission(member.name, member.host.reason)

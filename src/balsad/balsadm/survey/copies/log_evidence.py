@@ -40,21 +40,27 @@ def with_log_evidence(
     if screening.is_confirmed:  # the sample has found its last v3 write, so only the v2 keys were in doubt
         return screening
 
-    shares_log = not position.is_log_truncated and compare_logs(current, position) is Match.SAME
-    if shares_log and kind is CopyKind.MEMBER and sampled.match is Match.DIFFERENT:
+    shares_log = _is_whole_and_agrees(position, current)
+    is_corrupt_member = kind is CopyKind.MEMBER and shares_log and sampled.match is Match.DIFFERENT
+    if is_corrupt_member:
         # The same requests with another result are corruption, which the members' hashes show, and no lost write.
         screening = replace(screening, sampled=Sampled(Match.SAME))
 
-    unconfirmed = unapplied_writes(position, [current, *found_logs])
+    indexes_to_check = unapplied_writes(position, [current, *found_logs])
     if not sampled.has_last_write:
-        unconfirmed += writes_after_fork(current, position)
+        indexes_to_check += writes_after_fork(current, position)
     # `has_entries` is also true for an empty list, so something else must link the two histories.
     has_same_beginning = shares_log or sampled.has_last_write
     return replace(
         screening,
-        has_other_entries=lacks_entries(current, position, unconfirmed),
-        is_confirmed=has_same_beginning and has_entries(current, position, unconfirmed),
+        has_other_entries=lacks_entries(current, position, indexes_to_check),
+        is_confirmed=has_same_beginning and has_entries(current, position, indexes_to_check),
     )
+
+
+def _is_whole_and_agrees(position: DataPosition, current: DataPosition) -> bool:
+    """Whether the copy's log has kept its end, and is seen to have the history of the current log."""
+    return not position.is_log_truncated and compare_logs(current, position) is Match.SAME
 
 
 def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> list[int]:
@@ -90,9 +96,11 @@ def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int
 
 def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
     """Whether another log has the last write of this one."""
-    if not position.writes or position.is_log_truncated or compare_logs(position, later) is not Match.SAME:
+    if position.is_log_truncated:  # its last write may be in the missing part
         return False
-    return has_entries(later, position, [max(position.writes)])
+    if position.writes and compare_logs(position, later) is Match.SAME:
+        return has_entries(later, position, [max(position.writes)])
+    return False
 
 
 def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:

@@ -52,9 +52,15 @@ def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitSt
                 opened = reading.of_packed(host, file, search.peers, scratch)
                 if read := accept_file(search, CopyKind.SNAPSHOT, name, opened):
                     search.add(read)
-        elif current is None or current.needs_new_cluster or predates(_unopened(file), current):
-            # It may have lost keys, so the operator must know that it was left out.
-            search.skip(name, search.sources.output.text("copy.packed"))
+        elif _must_be_named_if_unopened(file, current):
+            search.report_omission(name, search.sources.output.text("copy.packed"))
+
+
+def _must_be_named_if_unopened(file: StoredFile, current: CurrentData | None) -> bool:
+    """Whether it could be the source of a new cluster, or is from before the members got their data."""
+    if current is None or current.needs_new_cluster:
+        return True
+    return predates(_unopened(file), current)
 
 
 def is_worth_opening(file: StoredFile, current: CurrentData | None, db_bytes: int | None) -> bool:
@@ -65,13 +71,17 @@ def is_worth_opening(file: StoredFile, current: CurrentData | None, db_bytes: in
     if current is None or current.needs_new_cluster:
         return True  # it may become the source of a new cluster
     copy = _unopened(file)
-    if predates(copy, current):
-        # It is from before the members got their data. A rebuild by balsadm has already stated what that loses.
-        is_rebuilt_by_balsadm = current.choices.rebuilt_at is not None
-        return not is_rebuilt_by_balsadm and not is_outdated(copy, current)
+    if predates(copy, current):  # it is from before the members got their data
+        if current.choices.rebuilt_at is not None:
+            return False  # a rebuild by balsadm has already stated what that loses
+        return not is_outdated(copy, current)
     if has_old_data(current):
         return False  # a routine snapshot of an established cluster
-    # The file is newer than the cluster's data, but it may hold earlier data and have been copied here since.
+    return _is_newer_file_worth_opening(file, current, db_bytes)
+
+
+def _is_newer_file_worth_opening(file: StoredFile, current: CurrentData, db_bytes: int | None) -> bool:
+    """Decide for a file that is newer than the cluster's data. It may hold earlier data that was copied here."""
     if current.is_restored_by_hand:
         return True
     if db_bytes is not None and file.size_bytes > db_bytes:

@@ -44,12 +44,13 @@ def is_settled(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the operator need not be asked about a copy, because it was declined or is too old to matter."""
     if is_declined(copy, current):
         return True
-    if not is_outdated(copy, current):
-        return False
-    if not current.needs_new_cluster:
-        return True
-    # Even an old copy may be the best source of a new cluster, unless its keys prove another history.
-    return copy.comparison is not None and copy.comparison.is_forked
+    return is_outdated(copy, current) and not _may_become_source(copy, current)
+
+
+def _may_become_source(copy: DataCopy, current: CurrentData) -> bool:
+    """Whether a new cluster may be made from the copy. Even an old one can be the best that is left."""
+    has_other_history = copy.comparison is not None and copy.comparison.is_forked
+    return current.needs_new_cluster and not has_other_history
 
 
 def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData) -> bool:
@@ -59,11 +60,14 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
         # Such as a backup that is newer than the only survivor. This is an exception to the next rule:
         # the keys that only the survivor has were deleted before the backup was written.
         return True
-    if ours.own_count or ours.deleted:
+    cluster_has_own_changes = bool(ours.own_count or ours.deleted)
+    if cluster_has_own_changes:
         return False
-    if theirs.deleted and not copy.is_server:
+    is_file_with_deletions = bool(theirs.deleted) and not copy.is_server
+    if is_file_with_deletions:
         return False  # the cluster may have been restored to get these keys back
-    if ours.is_continued:
+    cluster_may_be_merely_behind = ours.is_continued
+    if cluster_may_be_merely_behind:
         return True
     # There are two histories. The copy is ahead only if all differences are its own keys.
     return theirs.own_count > 0 and not comparison.conflicts

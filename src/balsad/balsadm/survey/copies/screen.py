@@ -82,11 +82,23 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
         return None
     if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
         return Sign.LEFT
-    # An earlier file that was copied here has a new time. It shows by its keys, if the cluster is under a week old.
-    is_unrecognized = screening.sampled.lacks_every_key and not has_old_data(current)
-    if predates(copy, current) or is_unrecognized:
+    if _may_have_been_replaced(copy, screening, current):
         return Sign.REPLACED
-    if copy.is_damaged or is_leftover(copy, current.now):
+    return _find_precaution(copy, screening, current.now)
+
+
+def _may_have_been_replaced(copy: DataCopy, screening: Screening, current: CurrentData) -> bool:
+    """Whether the copy seems to be from before the members got their data."""
+    if predates(copy, current):
+        return True
+    # An earlier file that was copied here has a new time, so only its keys can show its age.
+    is_cluster_under_a_week_old = not has_old_data(current)
+    return is_cluster_under_a_week_old and screening.sampled.lacks_every_key
+
+
+def _find_precaution(copy: DataCopy, screening: Screening, now: float) -> Sign | None:
+    """Return a reason to compare a copy although nothing suggests a lost write."""
+    if copy.is_damaged or is_leftover(copy, now):
         return None  # a mere precaution is not worth a salvage, or the transfer of a file that is over a week old
     if copy.kind is CopyKind.DIRECTORY:
         return Sign.SET_ASIDE
@@ -98,13 +110,21 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
 def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
     """Return a sign that cannot occur if `later` is a later state of the copy."""
     position = screening.position
-    if position.db_revision > later.revision or position.db_index > max(later.index, later.db_index):
+    if _is_ahead(position, later):
         return Sign.AHEAD
-    if later.has_log and position.commit <= later.index and position.term_at(position.commit) > later.term:
-        return Sign.AHEAD  # terms never decrease along a log
     if screening.sampled.match is Match.DIFFERENT or screening.has_other_entries:
         return Sign.OTHER_WRITE
     return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
+
+
+def _is_ahead(position: DataPosition, later: DataPosition) -> bool:
+    """Whether the copy has a higher revision, applied index or committed term. None decreases within one history."""
+    if position.db_revision > later.revision:
+        return True
+    if position.db_index > max(later.index, later.db_index):
+        return True
+    has_reached_its_commit = later.has_log and position.commit <= later.index
+    return has_reached_its_commit and position.term_at(position.commit) > later.term
 
 
 def have_peers_started_empty(screening: Screening, members: Sequence[MemberFacts]) -> bool:

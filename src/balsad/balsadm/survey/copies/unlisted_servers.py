@@ -44,17 +44,25 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
             raise lead.problem  # `skipping` catches it like any failed read, and records it for the report
         if not has_readable_files(lead):
             return LeadResult()
-        if any(set(member.client_urls) & set(host.client_urls) for member in context.facts.members):
+        if _has_client_url_of_member(context.facts, lead):
             return LeadResult(server=lead)  # a member, which a restore by hand has listed at a wrong peer URL
-        if any((own.ssh, own.data_dir) == (host.ssh, host.data_dir) for own in context.hosts.values()):
+        if _has_data_dir_of_member(context, lead):
             return LeadResult()  # the old address of a member
 
         (position,) = read_positions([host])
         if _is_of_this_cluster(context.facts, peers, lead, position):
             return _read_former_member(context.facts, lead, position)
         if position.has_writes:
-            context.skip(label, context.sources.output.text("copy.foreign"))
+            context.report_omission(label, context.sources.output.text("copy.foreign"))
     return LeadResult()  # of another cluster, or unreadable
+
+
+def _has_client_url_of_member(facts: Facts, lead: Installation) -> bool:
+    return any(set(member.client_urls) & set(lead.host.client_urls) for member in facts.members)
+
+
+def _has_data_dir_of_member(context: SearchContext, lead: Installation) -> bool:
+    return any((host.ssh, host.data_dir) == (lead.host.ssh, lead.host.data_dir) for host in context.hosts.values())
 
 
 def _read_former_member(facts: Facts, lead: Installation, position: DataPosition) -> LeadResult:

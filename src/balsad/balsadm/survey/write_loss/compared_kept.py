@@ -1,14 +1,12 @@
 """`ComparedKept`: corrects the estimate of a member's lost writes by the comparison of all its keys.
 
 Before a repair discards a member's data, it states which writes the surviving, *kept* data lacks.
-The estimate, a `Kept`, rests on logs and a few sampled writes. The keys can correct it in three ways:
+The estimate rests on logs and a few sampled writes. The keys can correct it in both directions:
 
-    the keys show that                     for example                                    correction
-    the member has another history         it has the kept data's log, and 30 more keys   all its writes are lost
-    its own keys may have been deleted     it has /jobs/0, and is otherwise just behind   its history is UNKNOWN
-    the kept data has all its writes       its last requests have changed no key          no revision is lost
+    a member has the kept data's log, and yet 30 more keys   it has another history, so all its writes are lost
+    a member's last requests have changed no key             the revisions that were estimated for them are not lost
 
-The keys are compared only once, for the plan. So the last correction ends when the member accepts another write.
+The keys are compared only once, for the plan. They say nothing about writes that the member accepts afterwards.
 """
 
 from __future__ import annotations
@@ -20,15 +18,15 @@ from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.loss_size import whole_history
-from balsad.balsadm.survey.write_loss.lost_keys import is_certain
+from balsad.balsadm.survey.write_loss.lost_keys import is_proven_loss
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss, Loss, LossKind
 
 
 @dataclass(frozen=True, slots=True)
 class ComparedKept(Kept):
-    """`kept` is the estimate, and `losses` are the results of the comparisons. `Kept` describes the methods."""
+    """Answers the same questions as `estimate`. `losses` are the results of the comparisons."""
 
-    kept: Kept
+    estimate: Kept
     losses: Sequence[KeyLoss]
 
     def _comparison_of(self, position: DataPosition) -> KeyLoss | None:
@@ -37,63 +35,76 @@ class ComparedKept(Kept):
 
     def history(self, position: DataPosition) -> Match:
         """Whether the member and the kept data are states of one history."""
-        compared, estimate = self._comparison_of(position), self.kept.history(position)
+        compared, estimated = self._comparison_of(position), self.estimate.history(position)
         if compared is None:
-            return estimate
-        if estimate is Match.DIFFERENT or compared.is_other_history:  # either proof is enough
+            return estimated
+        if estimated is Match.DIFFERENT:  # a proof, which keys cannot overrule
+            return estimated
+        if compared.is_other_history:
             return Match.DIFFERENT
-        if compared.may_be_deleted:
+        if compared.may_be_deleted:  # only the member has /jobs/0: that key is lost, or a client has deleted it
             return Match.UNKNOWN
-        return estimate if self._has_unaccounted_writes(position, compared) else Match.SAME
+        if self._are_all_writes_accounted_for(position, compared):
+            return Match.SAME
+        return estimated
 
-    def _has_unaccounted_writes(self, position: DataPosition, compared: KeyLoss) -> bool:
-        """Whether the member has writes since the comparison that are neither stated as lost nor known to be kept."""
-        if not _has_written_since(position, compared):
-            return False
-        return self.kept.lacks(position) is None and not self.kept.follows(position)
+    def _are_all_writes_accounted_for(self, position: DataPosition, compared: KeyLoss) -> bool:
+        """Whether the comparison has seen all of the member's writes, or the fate of its newer ones is known."""
+        if _is_unchanged_since(compared, position):
+            return True
+        are_stated_as_lost = self.estimate.lacks(position) is not None
+        will_be_kept = self.estimate.follows(position)
+        return are_stated_as_lost or will_be_kept
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        compared, estimate = self._comparison_of(position), self.kept.lacks(position)
-        if compared is None or is_certain(estimate):  # keys cannot disprove lost log entries or another history
-            return estimate
+        compared, estimated = self._comparison_of(position), self.estimate.lacks(position)
+        if compared is None:
+            return estimated
+        if is_proven_loss(estimated):  # a proof, which keys cannot overrule
+            return estimated
         if compared.is_other_history:
             return whole_history(position)
-        # The third correction. `is_continued`: by the keys, the kept data may be a later state of the member.
-        is_earlier_state = compared.is_continued and not _has_written_since(position, compared)
-        if estimate is not None and is_earlier_state:
-            return _without_revisions(estimate)
-        return estimate
+        if _looks_like_earlier_state(position, compared):
+            return _without_revisions(estimated)
+        return estimated
 
     def follows(self, position: DataPosition) -> bool:
         """Whether the kept data will also get the writes that the member accepts from now on."""
         compared = self._comparison_of(position)
         if compared is not None and compared.is_other_history:
             return False
-        return self.kept.follows(position)
+        return self.estimate.follows(position)
 
     # ---- the keys change none of these answers
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
-        return self.kept.is_complete(positions)
+        return self.estimate.is_complete(positions)
 
     def can_compare(self, position: DataPosition) -> bool:
-        return self.kept.can_compare(position)
+        return self.estimate.can_compare(position)
 
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
-        return self.kept.witnesses(positions)
+        return self.estimate.witnesses(positions)
 
     def covers_only_keys(self, position: DataPosition) -> bool:
-        return self.kept.covers_only_keys(position)
+        return self.estimate.covers_only_keys(position)
 
 
-def _without_revisions(loss: Loss) -> Loss | None:
+def _without_revisions(loss: Loss | None) -> Loss | None:
     """Keep only the lost changes to users, roles and leases, about which keys say nothing."""
+    if loss is None:
+        return None
     if loss.auth or loss.leases:
         return replace(loss, kind=LossKind.NO_KEYS, count=0, first_revision=0)
     return None
 
 
-def _has_written_since(position: DataPosition, compared: KeyLoss) -> bool:
-    """Whether the member has accepted a write since its keys were compared."""
-    return write_mark(position) not in compared.write_marks
+def _looks_like_earlier_state(position: DataPosition, compared: KeyLoss) -> bool:
+    """Whether later writes to the kept data can explain each difference from the member as it is now."""
+    return compared.is_continued and _is_unchanged_since(compared, position)
+
+
+def _is_unchanged_since(compared: KeyLoss, position: DataPosition) -> bool:
+    """Whether the member's last write is still the one that it had when its keys were compared."""
+    return write_mark(position) in compared.write_marks

@@ -46,23 +46,32 @@ class KeptCluster(Kept):
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
         """Whether this estimate must be checked by comparing all of the member's keys."""
-        return position.has_applied_writes and not position.is_reported and not self.has_last_write
+        if self.has_last_write:
+            return False  # then the cluster has also had the earlier writes
+        if position.is_reported:
+            return False  # a running pod, whose files yield no samples
+        return position.has_applied_writes
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:
             return Match.UNKNOWN if position.is_reported else Match.SAME
-        is_ahead = position.commit > self.index or position.db_revision > self.revision
-        has_split = not self.member_ids.isdisjoint(position.removed)  # --force-new-cluster
-        has_other_id = bool(position.cluster_id) and position.cluster_id != self.cluster_id  # only a log has the ID
-        if has_other_id or is_ahead or has_split:
+        if self._contradicts_cluster(position):
             return Match.DIFFERENT
-        if position.revision <= 1 and self.samples is Match.UNKNOWN:
+        is_empty = position.revision <= 1
+        if is_empty and self.samples is Match.UNKNOWN:
             return Match.SAME
         return self.samples
 
+    def _contradicts_cluster(self, position: DataPosition) -> bool:
+        """Whether one of the table's three DIFFERENT rows applies."""
+        has_other_id = position.cluster_id not in (0, self.cluster_id)  # 0: it has no log, which stores the ID
+        is_ahead = position.commit > self.index or position.db_revision > self.revision
+        has_removed_member = any(member_id in self.member_ids for member_id in position.removed)
+        return has_other_id or is_ahead or has_removed_member
+
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        return None if self.follows(position) else whole_history(position)
+        return whole_history(position) if self.history(position) is Match.DIFFERENT else None
 
     def follows(self, position: DataPosition) -> bool:
         """Whether the kept data will also get the writes that the member accepts from now on."""

@@ -60,17 +60,25 @@ class KeptLog(Kept):
         """Whether this estimate must be checked by comparing all of the member's keys."""
         if not position.has_applied_writes:
             return False  # its db file has no key to lose
-        if position.is_reported or self.source.is_reported:
+        if self._are_files_in_use(position):
             return False  # files in use yield no samples
-        # A member can have the source's log and yet more keys. Its revision is then too high for its index.
-        return position.name not in self.confirmed or not have_one_revision_count(position, self.source)
+        if position.name in self.confirmed:
+            # A member can have the source's log and yet more keys. Its revision is then too high for its index.
+            return not have_one_revision_count(position, self.source)
+        return True
+
+    def _are_files_in_use(self, position: DataPosition) -> bool:
+        """Whether the member or the source is a running pod, which only reports its position."""
+        return position.is_reported or self.source.is_reported
 
     def needs_samples(self, position: DataPosition) -> bool:
         """Whether it has keys, and the logs leave its history open."""
         is_unchanged_source = self.is_source(position) and position.end == self.source.end
         if position.revision <= 1 or is_unchanged_source:
             return False
-        return not position.has_log or compare_logs(self.source, position) is Match.UNKNOWN
+        if position.has_log:
+            return compare_logs(self.source, position) is Match.UNKNOWN
+        return True
 
     def history(self, position: DataPosition) -> Match:
         if position.has_log and not has_same_history(self.source, position):
@@ -88,7 +96,12 @@ class KeptLog(Kept):
             return revisions  # before the next rule, for which the truncated log would seem to be behind
         if position.end <= source.end:
             return None  # Raft's own rule: the more recent log has all that the other one has acknowledged
-        if source.is_reported or position.is_reported:
+        return self._loss_of_newer_log(position)
+
+    def _loss_of_newer_log(self, position: DataPosition) -> Loss | None:
+        """Apply the table's last four rows to a member whose log ends later than the source's."""
+        source = self.source
+        if self._are_files_in_use(position):
             return lost_revisions(position, source.revision, source_may_have_more=source.is_reported)
         if (common := _last_common_index(source, position)) is not None:
             return lost_entries(position, common)
@@ -102,24 +115,28 @@ class KeptLog(Kept):
         """Whether `lacks` has compared revisions. A change to users, roles or leases creates none."""
         if (loss := self.lacks(position)) is not None:
             return loss.kind is LossKind.REVISIONS
-        is_reported = self.source.is_reported or position.is_reported
-        return is_reported and position.end > self.source.end
+        return self._are_files_in_use(position) and position.end > self.source.end
 
     def follows(self, position: DataPosition) -> bool:
         """Whether the kept data will also get the writes that the member accepts from now on."""
         if self.follows_newest:
-            return not position.cluster_id or self._is_related(position)  # without a log, it has no cluster ID
-        return self.follows_source and position.name == self.source.name
+            is_cluster_unknown = position.cluster_id == 0  # only a log stores the ID
+            return is_cluster_unknown or self._has_related_log(position)
+        return self.follows_source and self.is_source(position)
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
         """Whether each acknowledged write is in the kept data, or in one of these members' files."""
-        return covers_newest([self.source, *filter(self._is_related, positions)])
+        return covers_newest([self.source, *filter(self._has_related_log, positions)])
 
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
         """Leave out the members of another history, whose lists describe another cluster, unless none remains."""
-        return [log for log in positions if not log.has_log or self._is_related(log)] or positions
+        remaining = [position for position in positions if not self._has_log_of_other_history(position)]
+        return remaining or positions
 
-    def _is_related(self, position: DataPosition) -> bool:
+    def _has_log_of_other_history(self, position: DataPosition) -> bool:
+        return position.has_log and self.history(position) is Match.DIFFERENT
+
+    def _has_related_log(self, position: DataPosition) -> bool:
         """Whether the member has a log that may be of the source's history."""
         return position.has_log and self.history(position) is not Match.DIFFERENT
 

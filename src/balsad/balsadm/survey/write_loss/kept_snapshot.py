@@ -40,6 +40,7 @@ class KeptSnapshot(Kept):
     """Whether each member has the snapshot's last write. The methods accept only the positions listed here."""
 
     def is_source(self, position: DataPosition) -> bool:
+        """Whether the snapshot was salvaged from this member without a loss."""
         return self.mark.has_all_of(position)
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
@@ -53,14 +54,21 @@ class KeptSnapshot(Kept):
         things can correct that: the snapshot has writes that were sampled from the follower, or another member whose
         log agrees with the follower's has the snapshot's last write.
         """
-        by_last_row = next(verdict for other, verdict in self.verdicts if other == position)
-        by_samples = dict(self.mark.earlier).get(write_mark(position))  # only for a member behind the snapshot
-        own = by_last_row if by_samples is None else Match(by_samples)
-        # Lag is no explanation for a db file that has reached the snapshot's revision.
-        is_refuted = by_last_row is Match.DIFFERENT and position.db_revision >= self.mark.revision
-        if is_refuted or not position.has_log:
-            return own
-        return self._best_verdict_among_peers(position, own)
+        verdict = self._verdict_by_last_write(position)
+        has_reached_snapshot = position.db_revision >= self.mark.revision
+        differs_without_lag = has_reached_snapshot and verdict is Match.DIFFERENT
+
+        by_samples = dict(self.mark.earlier).get(write_mark(position))  # recorded only for a lagging member
+        if by_samples is not None:
+            verdict = Match(by_samples)
+        if differs_without_lag:
+            return verdict
+        if position.has_log:
+            return self._best_verdict_among_peers(position, verdict)
+        return verdict
+
+    def _verdict_by_last_write(self, position: DataPosition) -> Match:
+        return next(verdict for other, verdict in self.verdicts if other == position)
 
     def _best_verdict_among_peers(self, position: DataPosition, own: Match) -> Match:
         """Combine a member's own verdict with those of the members whose logs agree with its log."""
@@ -74,8 +82,10 @@ class KeptSnapshot(Kept):
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        if not position.has_known_revision or self.mark.has_all_of(position):
+        if self.is_source(position):
             return None
+        if not position.has_known_revision:
+            return None  # its db file is unreadable; `can_compare` says whether that may hide a loss
         if self.history(position) is Match.DIFFERENT:
             return whole_history(position)
         loss = lost_revisions(position, max(1, self.mark.revision))
@@ -110,14 +120,19 @@ class KeptSnapshot(Kept):
         """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
             return True  # the only member was salvaged without a loss
-        return not self.mark.is_partial and covers_newest(list(filter(self.can_compare, positions)))
+        if self.mark.is_partial:
+            return False
+        return covers_newest([position for position in positions if self.can_compare(position)])
 
     def can_compare(self, position: DataPosition) -> bool:
         """Whether enough is readable for `lacks` to find all of the member's lost writes."""
-        if not position.has_log or self.mark.is_partial:
+        if self.mark.is_partial:  # it may lack writes below its revision, which `lacks` does not count
             return False
-        if position.has_known_revision:
-            return True
-        # Without a db file, its log must be a part of the one that was salvaged.
+        if not position.has_log:
+            return False
+        return position.has_known_revision or self._is_part_of_salvaged_log(position)
+
+    def _is_part_of_salvaged_log(self, position: DataPosition) -> bool:
+        """Whether the salvage has had all of the member's entries, so that its db file is not needed."""
         salvaged = (log for log, _ in self.verdicts if self.mark.has_all_of(log))
         return any(position.end <= log.end and compare_logs(log, position) is Match.SAME for log in salvaged)

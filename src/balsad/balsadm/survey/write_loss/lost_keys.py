@@ -1,20 +1,22 @@
 """Turns the comparison of a member's keys with the kept data into the lists of lost keys in a plan. Pure functions.
 
-In a comparison, `ours` is the kept data and `theirs` is the member. `kept` also gives an *estimate* of the loss, from
-logs and a few sampled writes.
+A repair discards a member's data, and keeps other data. In their comparison, `theirs` is the member and `ours` is the
+kept data. The `estimate` is what logs and a few sampled writes had shown before.
 
-    own keys    only the member has created or changed them     always listed
-    conflicts   both sides have changed them                    listed if the keys or the estimate prove a loss
-    deleted     the member has deleted them, so they return     listed if the keys prove a loss
+The plan always lists the member's *own* keys, which only it has created or changed. Other differences may be harmless:
+a member that was stopped yesterday has old values. So they are listed only with a `_Proof` that a write is lost:
 
-A side *is continued* if the other side may be a later state of it. Its differences then prove no loss: a member that
-was stopped yesterday still has the keys that clients have deleted since.
+    proof      keys that both sides have changed   keys that the member has deleted
+    KEYS       listed                              listed
+    ESTIMATE   listed
+    NONE
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
+from enum import Enum, auto
 from typing import Final
 
 from balsad.balsadm.history.comparison import Comparison, Side
@@ -27,65 +29,100 @@ from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss,
 _NAMES_MAX: Final = 1000
 
 
-def loses_keys(kept: Kept, position: DataPosition) -> bool:
-    """Whether the estimate already shows that the member loses a write to a key."""
-    loss = kept.lacks(position)
-    return loss is not None and loss.kind != LossKind.NO_KEYS and not kept.follows(position)
+class _Proof(Enum):
+    """What proves that the member has a write which the kept data has never had."""
+
+    KEYS = auto()
+    ESTIMATE = auto()
+    """For example, two histories have only rewritten the same keys, so the shorter one seems merely behind."""
+    NONE = auto()
 
 
-def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
+def describe_loss(
+    estimate: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool
+) -> KeyLoss:
     """List the keys that are lost with a group, given the comparison of its first member with the kept data.
 
     The other members of the `group` are earlier states of the first, and lose no more than it does.
     `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
-    loss = KeyLoss(
+    shares_history = comparison.common is not None
+    has_own_key_without_lease = len(theirs.own) > len(theirs.leased)
+    own_keys_only = KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
         own=_list_keys(theirs.own),
         conflicts=_list_keys(()),
         deleted=_list_keys(()),
         is_other_history=False,
-        is_continued=theirs.is_continued,
-        can_be_merged=comparison.common is not None and len(theirs.own) > len(theirs.leased),
+        is_continued=_may_be_merely_behind(theirs),
+        can_be_merged=shares_history and has_own_key_without_lease,
     )
-    if _keys_prove_lost_writes(kept, member, theirs, is_corrupt=is_corrupt):
-        return replace(
-            loss,
-            conflicts=_list_keys(comparison.conflicts),
-            deleted=_list_keys(_deleted_keys(kept, member, comparison)),
-            # If the member were only ahead in the kept history, the estimate would have shown these writes.
-            is_other_history=comparison.is_forked or not loses_keys(kept, member),
-        )
-    if is_certain(kept.lacks(member)):
-        # If two histories have only rewritten the same keys, the longer one can look like a later state of the other.
-        return replace(loss, conflicts=_list_keys(comparison.conflicts))
-    return loss
+    match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):
+        case _Proof.KEYS:
+            return replace(
+                own_keys_only,
+                conflicts=_list_keys(comparison.conflicts),
+                deleted=_list_keys(_deleted_keys(estimate, member, comparison)),
+                is_other_history=_are_writes_of_other_history(estimate, member, comparison),
+            )
+        case _Proof.ESTIMATE:
+            return replace(own_keys_only, conflicts=_list_keys(comparison.conflicts))
+        case _Proof.NONE:
+            return own_keys_only
 
 
-def _keys_prove_lost_writes(kept: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
-    """Whether the member's keys differ because of writes that the kept data has never had."""
-    if theirs.is_continued:
+def _find_proof(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> _Proof:
+    """Ask the keys first, and then the estimate."""
+    if _keys_prove_lost_writes(estimate, member, theirs, is_corrupt=is_corrupt):
+        return _Proof.KEYS
+    if is_proven_loss(estimate.lacks(member)):
+        return _Proof.ESTIMATE
+    return _Proof.NONE
+
+
+def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
+    """Whether neither lag nor corruption explains the member's differences."""
+    if _may_be_merely_behind(theirs):
         return False
-    if theirs.own or theirs.further:  # it has new keys, or newer versions
-        return True
-    if loses_keys(kept, member):  # the estimate has seen a write, such as a deletion
-        return True
-    # It only lacks keys, or has other values. In a corrupt member, that is the damage and no write.
-    return not is_corrupt
+    if is_corrupt:  # missing keys and other values are then the damage, so a sign of a write is needed
+        has_new_keys_or_versions = bool(theirs.own or theirs.further)
+        return has_new_keys_or_versions or predicts_lost_keys(estimate, member)
+    return True
 
 
-def _deleted_keys(kept: Kept, member: DataPosition, comparison: Comparison) -> Sequence[bytes]:
+def _may_be_merely_behind(side: Side) -> bool:
+    """Whether later writes to the other side can explain all differences."""
+    return side.is_continued
+
+
+def _are_writes_of_other_history(estimate: Kept, member: DataPosition, comparison: Comparison) -> bool:
+    """Whether a member with lost writes has branched off from the kept data. Otherwise, it is just ahead of it."""
+    if predicts_lost_keys(estimate, member):
+        return comparison.is_forked  # both are possible, so the keys decide
+    return True  # the estimate would have noticed a member that is just ahead
+
+
+def _deleted_keys(estimate: Kept, member: DataPosition, comparison: Comparison) -> Sequence[bytes]:
     """List the keys that the member has deleted, and that return with the kept data."""
-    if comparison.ours.is_continued and kept.history(member) is not Match.DIFFERENT:
+    may_share_history = estimate.history(member) is not Match.DIFFERENT
+    if may_share_history and _may_be_merely_behind(comparison.ours):
         # The member is a later state of the kept data, so it once had that side's own keys too.
         return sorted([*comparison.theirs.deleted, *comparison.ours.own])
     return comparison.theirs.deleted
 
 
-def is_certain(loss: Loss | None) -> bool:
-    """Whether the estimate has seen lost entries or another history. No comparison of keys overrules that."""
+def predicts_lost_keys(estimate: Kept, position: DataPosition) -> bool:
+    """Whether the estimate says that the member loses a write to a key, and not only to users or leases."""
+    if estimate.follows(position):  # the kept data will still get its writes
+        return False
+    loss = estimate.lacks(position)
+    return loss is not None and loss.kind != LossKind.NO_KEYS
+
+
+def is_proven_loss(loss: Loss | None) -> bool:
+    """Whether an estimate has seen lost log entries or another history. A count of revisions may be only a bound."""
     return loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)
 
 

@@ -70,15 +70,28 @@ def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow)
         return Match.SAME if has_same_ids else Match.DIFFERENT
     if position.is_reported:  # a running pod, whose db file was not read
         return Match.UNKNOWN
-    is_compacted = mark.last_row_revision <= position.compacted
-    if is_compacted and not has_same_ids:
-        return Match.DIFFERENT  # before EQUAL: a cluster that was restored from the snapshot also has that row
-    if row is LastRow.EQUAL:
-        return Match.SAME
-    if row is LastRow.OTHER or (row is LastRow.ABSENT and not is_compacted):
-        return Match.DIFFERENT
-    # The row was not read, or a compaction may have removed it.
-    return Match.UNKNOWN if has_same_ids else Match.DIFFERENT
+    if mark.last_row_revision <= position.compacted:
+        return _verdict_after_compaction(row, has_same_ids=has_same_ids)
+    match row:
+        case LastRow.EQUAL:
+            return Match.SAME
+        case LastRow.OTHER | LastRow.ABSENT:
+            return Match.DIFFERENT
+        case LastRow.UNREAD:
+            return Match.UNKNOWN if has_same_ids else Match.DIFFERENT
+
+
+def _verdict_after_compaction(row: LastRow, *, has_same_ids: bool) -> Match:
+    """Decide for a member that has compacted the row's revision, and so may have dropped the row."""
+    if not has_same_ids:
+        return Match.DIFFERENT  # even with an EQUAL row, which a cluster restored from the snapshot also has
+    match row:
+        case LastRow.EQUAL:
+            return Match.SAME
+        case LastRow.OTHER:
+            return Match.DIFFERENT
+        case LastRow.ABSENT | LastRow.UNREAD:
+            return Match.UNKNOWN
 
 
 def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
