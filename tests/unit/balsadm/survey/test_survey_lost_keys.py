@@ -2,10 +2,15 @@
 
 from dataclasses import replace
 
+import pytest
+
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.history.comparison import compare
-from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.sampled_writes import Sample
+from balsad.balsadm.survey.write_loss import kept_evidence
 from balsad.balsadm.survey.write_loss.compared_kept import ComparedKept
 from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
@@ -104,3 +109,16 @@ def test_a_member_that_has_written_since_the_plan_and_lost_its_log_exceeds_the_a
 
     assert (loss.first_revision, loss.last_revision) == (51, 55)
     assert LostWrites(members=(loss,)).beyond(LostWrites()) == ["m1"]
+
+
+@pytest.mark.parametrize(
+    ("sample", "db_reason", "is_compared"),
+    [(Sample(), "", True), (Sample(), "invalid page", False), (Sample(revision=50), "", False)],
+    ids=["unreadable", "known-damage", "compacted"],
+)
+def test_all_keys_are_compared_if_a_sample_is_unexpectedly_unreadable(monkeypatch, sample, db_reason, is_compared):
+    monkeypatch.setattr(kept_evidence, "read_sample", lambda host: sample)
+    member, by_logs = replace(MEMBER, db_reason=db_reason), KeptLog(replace(MEMBER, name="m2"))
+    kept = kept_evidence.with_samples(by_logs, [MemberHost(name="m1")], [member], lambda sample: Sampled())
+
+    assert bool(groups_to_compare(kept, [member], (), hashes_differ=False)) is is_compared

@@ -60,11 +60,18 @@ def with_samples(
             if sampled.has_last_write:
                 confirmed.add(position.name)
         elif position.has_applied_writes and not kept.is_source(position):
-            # The logs already show what it loses. The sample only detects a db file that contradicts them,
-            # so a compacted or unreadable sample (UNKNOWN) is no objection.
-            if compare(read_sample(host)).match is not Match.DIFFERENT:
+            # The logs already show what it loses. The sample only checks that its db file fits them.
+            if _can_rely_on_logs(position, read_sample(host), compare):
                 confirmed.add(position.name)
     return replace(kept, samples=samples, confirmed=frozenset(confirmed))
+
+
+def _can_rely_on_logs(position: DataPosition, sample: Sample, compare: Callable[[Sample], Sampled]) -> bool:
+    """Whether the member's db file needs no search for keys that its log does not show."""
+    is_unreadable = sample.revision is None
+    if is_unreadable:
+        return bool(position.db_reason)  # only known damage of the file explains that
+    return compare(sample).match is not Match.DIFFERENT  # UNKNOWN is normal after a compaction
 
 
 # ---- a snapshot is kept: `read_mark` and `with_earlier_members` while it is open, later `examine_snapshot`
