@@ -104,7 +104,8 @@ def _has_reusable_result(copy: DataCopy) -> bool:
     has_borrowed_result = bool(copy.continued_by)
     if has_borrowed_result:
         return False  # the copy that it came from is already recorded
-    is_reliable = copy.is_trusted and not copy.is_damaged  # trusted: no other user could have written it
+    # A damaged copy, or one that another user could have written, must not hide a better one.
+    is_reliable = copy.is_trusted and not copy.is_damaged
     return is_reliable and _holds_for_earlier_states(copy)
 
 

@@ -118,7 +118,7 @@ def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None
 
 
 def _is_ahead(position: DataPosition, later: DataPosition) -> bool:
-    """Whether the copy has a higher revision, applied index or committed term. None decreases within one history."""
+    """Whether the copy has a higher revision, applied index or committed term. In one history, these only grow."""
     if position.db_revision > later.revision:
         return True
     if position.db_index > max(later.index, later.db_index):

@@ -3,7 +3,7 @@
 Each comparison transfers a member's data, so as few as possible are made. For example, a restore discards three members
 whose logs agree, and end at the indexes 61, 60 and 60. They form one *group*, of which only the first is read.
 
-The caller is planning a repair. Its `estimate` of the loss rests on logs and a few sampled writes.
+The caller is planning a repair. `kept` is its estimate of the loss, from logs and a few sampled writes.
 The first row that applies to a member decides:
 
     has no writes, or supplies the kept data                  not compared
@@ -24,7 +24,7 @@ from balsad.balsadm.survey.write_loss.lost_keys import predicts_lost_keys
 
 
 def groups_to_compare(
-    estimate: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
+    kept: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
 ) -> list[list[DataPosition]]:
     """Group the members that lose writes, or whose writes the kept data is not seen to have.
 
@@ -35,41 +35,41 @@ def groups_to_compare(
     groups: list[list[DataPosition]] = []
     # The newest log comes first, so that it leads its group. `_is_prefix` relies on this order.
     for position in sorted(positions, key=lambda position: position.end, reverse=True):
-        if not position.has_writes or estimate.is_source(position):
+        if not position.has_writes or kept.is_source(position):
             continue
         if hashes_differ:  # then no log shows which keys a member has
             groups.append([position])
-        elif _needs_comparison(estimate, position, serving):
-            _add_to_group(estimate, position, groups)
+        elif _needs_comparison(kept, position, serving):
+            _add_to_group(kept, position, groups)
     return groups
 
 
-def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+def _needs_comparison(kept: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
     """Whether a member's keys must be read although no hashes differ."""
-    if predicts_lost_keys(estimate, position):
+    if predicts_lost_keys(kept, position):
         return True
-    if _serves_with_kept_data(estimate, position, serving):
+    if _serves_with_kept_data(kept, position, serving):
         return False  # its hash would show a difference
-    return estimate.is_unconfirmed(position)
+    return kept.is_unconfirmed(position)
 
 
-def _serves_with_kept_data(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+def _serves_with_kept_data(kept: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
     """Whether the member serves, the kept data gets its new writes, and both have one history."""
-    return position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME
+    return position in serving and kept.follows(position) and kept.history(position) is Match.SAME
 
 
-def _add_to_group(estimate: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
+def _add_to_group(kept: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
     """Add a member to the first group that has all its lost writes, or else begin a new group."""
     for group in groups:
-        if _is_prefix(estimate, position, group[0]):
+        if _is_prefix(kept, position, group[0]):
             group.append(position)
             return
     groups.append([position])
 
 
-def _is_prefix(estimate: Kept, position: DataPosition, later: DataPosition) -> bool:
+def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    both_lose_keys = predicts_lost_keys(estimate, position) and predicts_lost_keys(estimate, later)
+    both_lose_keys = predicts_lost_keys(kept, position) and predicts_lost_keys(kept, later)
     has_intact_db = not later.db_reason
     return both_lose_keys and has_intact_db and _have_one_history(position, later)
 

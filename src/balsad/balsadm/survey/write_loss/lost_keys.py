@@ -38,13 +38,11 @@ class _Proof(Enum):
     NONE = auto()
 
 
-def describe_loss(
-    estimate: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool
-) -> KeyLoss:
+def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
     """List the keys that are lost with a group, given the comparison of its first member with the kept data.
 
     The other members of the `group` are earlier states of the first, and lose no more than it does.
-    `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
+    `kept` supplies the estimate. `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
     shares_history = comparison.common is not None
@@ -59,13 +57,13 @@ def describe_loss(
         is_continued=_may_be_merely_behind(theirs),
         can_be_merged=shares_history and has_own_key_without_lease,
     )
-    match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):
+    match _find_proof(kept, member, theirs, is_corrupt=is_corrupt):
         case _Proof.KEYS:
             return replace(
                 own_keys_only,
                 conflicts=_list_keys(comparison.conflicts),
-                deleted=_list_keys(_deleted_keys(estimate, member, comparison)),
-                is_other_history=_are_writes_of_other_history(estimate, member, comparison),
+                deleted=_list_keys(_deleted_keys(kept, member, comparison)),
+                is_other_history=_are_writes_of_other_history(kept, member, comparison),
             )
         case _Proof.ESTIMATE:
             return replace(own_keys_only, conflicts=_list_keys(comparison.conflicts))
