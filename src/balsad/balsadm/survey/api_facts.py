@@ -112,7 +112,7 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
 def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) -> bool:
     """Whether to look for rivals at former addresses. A host that is off would delay every `status`."""
     is_status_command = depth is Depth.FAILED_HOSTS
-    may_follow_manual_fix = len(members) == 1  # most of them leave a single member
+    may_follow_manual_fix = len(members) == 1  # a fix such as --force-new-cluster leaves a single member
     return not is_status_command or may_follow_manual_fix
 
 

@@ -72,7 +72,8 @@ def _require_unused(
 def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
     """Return the command for an abandoned rebuild. It names the source if data has been replaced.
 
-    The source may have the new cluster's ID by then, so that a member with an older log would be chosen.
+    By then, the source's host may already have the new data, with a new cluster ID. Without --from, the next rebuild
+    would prefer a member that still has the old ID, although its log is older.
     """
     plan, journal = operation.plan, operation.journal
     chooses_source = plan.is_from_survivor and not plan.is_fixed  # the command had no --from

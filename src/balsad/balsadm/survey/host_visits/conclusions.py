@@ -32,7 +32,8 @@ def _with_visit(member: MemberFacts, visit: Visit | None) -> MemberFacts:
         return member
     host = visit.evidence
     member = replace(member, host=host, start=visit.start)
-    if member.health is Health.UNREACHABLE and host.access is HostAccess.EXAMINED and not host.is_running:
+    is_seen_stopped = host.access is HostAccess.EXAMINED and not host.is_running
+    if member.health is Health.UNREACHABLE and is_seen_stopped:
         return replace(member, health=Health.STOPPED)  # the probes have only assumed that it runs
     if member.health is Health.UNSTARTED and host.is_running and host.other_cluster_id is not None:
         # The server that should have joined runs with the data of another cluster.
@@ -51,6 +52,7 @@ def _corrected_state(facts: Facts, visited: Sequence[MemberFacts]) -> ClusterSta
     # Members that run, but cannot be asked, may well have a quorum.
     running = [member for member in visited if member.host.is_running and not member.is_learner]
     is_any_hidden = any(member.host.is_hidden_from_clients for member in running)
-    if facts.state is ClusterState.NO_QUORUM and is_any_hidden and len(running) >= quorum_of(len(facts.voters)):
+    may_have_hidden_quorum = is_any_hidden and len(running) >= quorum_of(len(facts.voters))
+    if facts.state is ClusterState.NO_QUORUM and may_have_hidden_quorum:
         return ClusterState.UNKNOWN
     return facts.state

@@ -49,7 +49,9 @@ def with_skipped_entries(sources: Sources, member: MemberFacts, visit: Visit) ->
 
     etcd starts a new log beside an old db file if its WAL was deleted. It then serves reads, and applies nothing.
     """
-    if member.health is not Health.HEALTHY or visit.db_index is None or visit.db_index <= member.applied:
+    if member.health is not Health.HEALTHY:
+        return visit
+    if visit.db_index is None or visit.db_index <= member.applied:
         return visit
     session = sources.session
     try:  # ask again, because it may have applied entries since its probe

@@ -35,9 +35,11 @@ def removed_by_force(
     if removal is None:
         return []
     before, after = removal
+    if after.source.startswith(_REMOVING_COMMANDS):
+        return []  # balsadm removes members only on request
     remaining_ids = _ids_of(before) & _ids_of(after)
-    if len(remaining_ids) != 1 or after.source.startswith(_REMOVING_COMMANDS):
-        return []  # the flag leaves exactly one member, and balsadm removes members only on request
+    if len(remaining_ids) != 1:
+        return []  # the flag leaves exactly one member
     survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
     if survivor is None:
         return []
@@ -46,7 +48,11 @@ def removed_by_force(
         return was_restarted
     if not was_restarted:  # the flag takes effect only at a start
         return []
+    return _still_absent(before, current)
 
+
+def _still_absent(before: Membership, current: Membership) -> list[KnownMember]:
+    """List the earlier members that have not returned. One that returns has a new ID, but its name or peer URL."""
     current_urls = {url for member in current.members for url in member.peer_urls}
     removed = []
     for member in before.members:

@@ -1,7 +1,10 @@
-"""The members of a cluster with their hosts and servers. Works while no member responds.
+"""Leads an operation from a cluster to the data directory of a member. Works while no member responds.
 
-These are independent helpers for the commands that work on the members' hosts. An `Installation` is a member's unit,
-container or pod, with its settings. The roster is the member list from the API or, failing that, from the files.
+    1. which members?      `list_members` for all, or `select_member` for the one that the operator has named
+    2. on which hosts?     `inspect_members` or `inspect_member` find the unit, container or pod: an `Installation`
+    3. with which data?    `refuse_host_of_another`, `report_data_dir` and `has_data` check and show what was found
+
+Each operation calls the steps that it needs. None of them changes a host.
 """
 
 from __future__ import annotations
@@ -20,7 +23,43 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of, on_all
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_search.configured import configured_members
-from balsad.balsadm.survey.member_search.roster import take_roster
+from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+
+# ---- 1. which members?
+
+
+def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
+    """List the members that have started at least once; without any data, those in the settings. Raises Problem."""
+    roster = take_roster(session, cluster)  # from the API or, failing that, from the members' files
+    if response := newest(roster.responses, roster.membership.cluster_id):
+        session.check_cluster(response.cluster_id)  # raises if the cluster file has another ID
+    if roster.membership.members:
+        return [*roster.membership.members, *_possible_members(roster)]
+    if configured := configured_members(session):
+        return configured
+    raise Problem("members-not-found", endpoints=", ".join(session.connection.endpoints))
+
+
+def _possible_members(roster: Roster) -> list[KnownMember]:
+    """List the unreachable hosts that may have a further member, and for which a URL of that member is known.
+
+    A mere name under `hosts` in the cluster file has no URL. A rebuild asks about those too (`rebuild_hosts.py`).
+    """
+    return [member for member, _ in roster.unexamined if member.peer_urls]
+
+
+def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
+    """Find the member with this name or hexadecimal ID. Raises Problem unless there is exactly one."""
+    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
+    if not matches:
+        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
+    if len(matches) > 1:
+        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
+        raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
+    return matches[0]
+
+
+# ---- 2. on which hosts?
 
 
 def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Installation]:
@@ -36,30 +75,7 @@ def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | N
     return inspect_installation(member, settings)
 
 
-def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
-    """List the members that have started at least once; without any data, those in the settings. Raises Problem."""
-    endpoints = session.connection.endpoints
-    roster = take_roster(session, cluster)
-    if live := newest(roster.responses, roster.membership.cluster_id):
-        session.check_cluster(live.cluster_id)  # raises if the cluster file has another ID
-    if roster.membership.members:
-        # An unreachable host may have a member too, so an operation must not overlook it.
-        unexamined = [member for member, _ in roster.unexamined if member.peer_urls]
-        return [*roster.membership.members, *unexamined]
-    if not (configured := configured_members(session)):
-        raise Problem("members-not-found", endpoints=", ".join(endpoints))
-    return configured
-
-
-def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
-    """Find the member with this name or hexadecimal ID. Raises Problem unless there is exactly one."""
-    matches = [member for member in members if name in (member.member.name, f"{member.member.ID:x}")]
-    if not matches:
-        raise Problem("no-such-member", code=USAGE, name=name, known=", ".join(member.name for member in members))
-    if len(matches) > 1:
-        ids = ", ".join(f"{member.member.ID:x}" for member in matches)
-        raise Problem("member-ambiguous", code=USAGE, name=name, ids=ids)
-    return matches[0]
+# ---- 3. with which data?
 
 
 def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Sequence[MemberStatus]) -> None:

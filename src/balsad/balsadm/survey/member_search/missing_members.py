@@ -40,30 +40,33 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     config, current = session.connection.cluster, membership_of(members, "")
     if config is None or session.connection.statefulset is not None:
         return None
-    is_other_cluster = session.recorded_id not in ("", current.cluster_id)
-    if is_other_cluster or not any(member.is_healthy for member in members):
-        return None  # `cluster-mismatch` or `no-leader` reports that
+    if session.recorded_id not in ("", current.cluster_id):
+        return None  # `cluster-mismatch` reports that
+    if not any(member.is_healthy for member in members):
+        return None  # `no-leader` reports that
 
     advertised = {address(url) for member in current.members for url in member.client_urls}
     extra_endpoints = [url for url in config.endpoints if address(url) not in advertised]
     extra_names = [name for name in config.settings.get("hosts", {}) if name not in current.names]
-    if not extra_endpoints and not extra_names:  # the cluster file agrees with the member list
+    file_lists_more = bool(extra_endpoints or extra_names)
+    if not file_lists_more:
         return None
     removed = removed_by_force(session, members, current)
     if isinstance(removed, Unknown):
         return removed
-    if not removed and not _is_unrecorded_single(session.recorded, current):
+    may_have_lost_members = bool(removed) or _is_unrecorded_single(session.recorded, current)
+    if not may_have_lost_members:
         return None
 
-    extra_endpoints = _leading_nowhere(session, extra_endpoints, members)
-    missing = _name_missing(removed, extra_names, extra_endpoints)
+    dead_endpoints = _leading_nowhere(session, extra_endpoints, members)
+    missing = _name_missing(removed, extra_names, dead_endpoints)
     if not missing:
         return None
     # The finding offers two ways out: add the first member again, or keep only the working endpoints in the file.
     # Without a record, the operator must fill in NAME and URL.
     name, peer_url = (removed[0].name, removed[0].peer_urls[0]) if removed else ("NAME", "URL")
     remedy = RecoverMember(name, peer_url).line
-    kept = [url for url in config.endpoints if url not in extra_endpoints] or [member.endpoint for member in members]
+    kept = [url for url in config.endpoints if url not in dead_endpoints] or [member.endpoint for member in members]
     facts = {"members": ", ".join(missing), "path": config.path, "endpoints": json.dumps(kept)}
     return Finding(id="members-missing", about=config.name, severity="error", remedy=remedy, facts=facts)
 
@@ -92,7 +95,8 @@ def _leading_nowhere(session: ClusterSession, endpoints: Sequence[str], members:
     """Select the endpoints at which no member responds. A load balancer leads to one without being advertised."""
     selected = []
     for url, report in session.call(ask_servers(session.client, endpoints)).items():
-        if not isinstance(report, ServerReport) or not _is_member(report, members):
+        leads_to_member = isinstance(report, ServerReport) and _is_member(report, members)
+        if not leads_to_member:
             selected.append(url)
     return selected
 

@@ -40,7 +40,8 @@ def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequenc
     rivals: dict[str, Rival] = {}
     members = list(facts.members)
     for report in reports:
-        if (rival := _as_rival(report, facts, related)) is not None:
+        if _belongs_here(report, facts, related) and _is_separate(report, facts) and _matters(report, facts, related):
+            rival = _as_rival(report, facts)
             rivals[rival.name] = rival
         if (displaced := _displaced_member(report, facts)) is not None:
             stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
@@ -50,39 +51,52 @@ def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequenc
     return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
 
 
-def _as_rival(report: ServerReport, facts: Facts, related: Sequence[str]) -> Rival | None:
-    """Apply the three tests at the top. `named` or `nameless` is the member at whose address the server runs."""
-    named = next((member for member in facts.members if member.endpoint == report.endpoint), None)
+def _belongs_here(report: ServerReport, facts: Facts, related: Sequence[str]) -> bool:
+    if _shares_address(report, facts) or report.endpoint in related:
+        return True
+    if _is_other_cluster(report, facts):
+        return False
+    return _has_split_off(report, facts)
+
+
+def _is_separate(report: ServerReport, facts: Facts) -> bool:
+    return _is_other_cluster(report, facts) or _is_twin(report, facts) or _has_split_off(report, facts)
+
+
+def _matters(report: ServerReport, facts: Facts, related: Sequence[str]) -> bool:
+    if report.revision > EMPTY_REVISION:
+        return True  # it has writes
+    if _member_at_endpoint(report, facts) or _displaced_member(report, facts):
+        return False  # it is repaired as a member without data
+    accepts_writes = bool(report.leader_id)
+    may_get_our_clients = _is_twin(report, facts) or report.endpoint in related
+    return accepts_writes and may_get_our_clients
+
+
+def _as_rival(report: ServerReport, facts: Facts) -> Rival:
+    """Describe a rival. `named` or `nameless` is the member at whose address it runs."""
+    named = _member_at_endpoint(report, facts)
     nameless = _displaced_member(report, facts)
-    our_peer_urls = [url for member in facts.members for url in member.peer_urls]
-    shares_address = named is not None or report.member_at(our_peer_urls) is not None
-    is_set_up_here = report.endpoint in related
-    is_other_cluster = _is_other_cluster(report, facts)
-    is_fork = not is_other_cluster and _has_split_off(report, facts)
-    belongs_here = shares_address or is_set_up_here or is_fork
-    if not belongs_here:
-        return None
-
     is_twin = _is_twin(report, facts)
-    is_separate = is_other_cluster or is_twin or is_fork
-    if not is_separate:
-        return None
-
-    if report.revision <= EMPTY_REVISION:  # it has no writes
-        is_member_without_data = named is not None or nameless is not None  # another rule repairs that
-        may_get_our_writes = bool(report.leader_id) and (is_twin or is_set_up_here)
-        if is_member_without_data or not may_get_our_writes:
-            return None
-
     return Rival(
         name=named.name if named is not None else report.own_entry.name or report.endpoint,
         endpoint=report.endpoint,
         cluster_id=f"{report.id.cluster_id:x}",
         revision=report.revision,
-        is_apart=is_twin or not shares_address,
+        is_apart=is_twin or not _shares_address(report, facts),
         is_twin=is_twin,
         listed_peer_url=None if nameless is None else nameless.peer_urls[0],
     )
+
+
+def _member_at_endpoint(report: ServerReport, facts: Facts) -> MemberFacts | None:
+    return next((member for member in facts.members if member.endpoint == report.endpoint), None)
+
+
+def _shares_address(report: ServerReport, facts: Facts) -> bool:
+    """Whether the server responds at a member's endpoint, or has a member's peer URL in its own list."""
+    our_peer_urls = [url for member in facts.members for url in member.peer_urls]
+    return _member_at_endpoint(report, facts) is not None or report.member_at(our_peer_urls) is not None
 
 
 def _identify_as(report: ServerReport, member: MemberFacts) -> Occupant:

@@ -6,7 +6,7 @@ Those are the endpoints that no member advertises, the addresses of suspect memb
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -45,23 +45,28 @@ def with_rivals(facts: Facts, session: ClusterSession, *, asks_former: bool, rel
     if detected is not None:
         related = [*related, *(report.endpoint for report in reports if report.member_at(detected.peer_urls))]
     facts = with_reports(facts, reports, related)
+    return _with_unexplained_endpoints(facts, results, are_given_by_operator=detected is None)
 
-    # A configured endpoint that leads to no rival is recorded with its cluster ID, or as unread, for the doctor.
+
+def _with_unexplained_endpoints(
+    facts: Facts, results: Mapping[str, ServerReport | Unknown], *, are_given_by_operator: bool
+) -> Facts:
+    """Record for the doctor what is at each endpoint that leads to neither a member's URL nor a rival."""
+    # A rival may respond at several addresses, so it is recognized by its IDs too.
     rival_endpoints = {rival.endpoint for rival in facts.rivals}
+    reports = [result for result in results.values() if isinstance(result, ServerReport)]
+    rival_ids = [report.id for report in reports if report.endpoint in rival_endpoints]
+
     cluster_ids, unread = {}, list(facts.unread)
-    for url in unexplained:
+    for url in _unadvertised(facts, facts.endpoints):
         result = results[url]
-        if isinstance(result, Unknown):
-            if detected is None:  # the operator has named this endpoint
-                unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))
-        elif url not in rival_endpoints and not _is_second_address(result, reports, rival_endpoints):
-            cluster_ids[url] = f"{result.id.cluster_id:x}"
+        if isinstance(result, ServerReport):
+            leads_to_rival = url in rival_endpoints or result.id in rival_ids
+            if not leads_to_rival:
+                cluster_ids[url] = f"{result.id.cluster_id:x}"
+        elif are_given_by_operator:
+            unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))
     return replace(facts, foreign_endpoints=cluster_ids, unread=tuple(unread))
-
-
-def _is_second_address(report: ServerReport, reports: Sequence[ServerReport], endpoints: set[str]) -> bool:
-    """Whether the same server has also responded at one of these endpoints."""
-    return any(other.id == report.id and other.endpoint in endpoints for other in reports)
 
 
 # ---- where to ask

@@ -26,8 +26,9 @@ from balsad.balsadm.survey.member_search.roster_cluster import newest_list, tied
 from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, is_among, only_named
 from balsad.balsadm.survey.member_search.roster_hosts import salvage_member_list
 from balsad.balsadm.survey.member_search.roster_members import started_members, with_recorded_members
-from balsad.balsadm.survey.member_search.roster_outsiders import find_declared_gone, find_strays, find_unexamined_hosts
+from balsad.balsadm.survey.member_search.roster_outsiders import find_strays
 from balsad.balsadm.survey.member_search.roster_search import RosterSearch
+from balsad.balsadm.survey.member_search.roster_unexamined import find_declared_gone, find_unexamined_hosts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,14 +56,18 @@ class Roster:
 def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collection[str] = ()) -> Roster:
     """Determine the members. The hosts of those in `gone` are not contacted. Raises Problem, OSError."""
     search = RosterSearch(session, cluster, gone)
-    evidence, detected = search.evidence, session.connection.detected
-    roster = _search_members(session, search, gone)
+    evidence = search.evidence
+    if roster := _search_members(session, search, gone):
+        return roster
 
-    if roster is None and detected is not None and not evidence.record.members and not evidence.data:
+    has_local_member = session.connection.detected is not None
+    has_record_or_data = bool(evidence.record.members or evidence.data)
+    if has_local_member and not has_record_or_data:
         # If this machine has lost its address, no endpoint leads to its data. Its own list then serves as the record.
         search.adopt_local_list()
-        roster = _search_members(session, search, gone)
-    return roster or _build_roster(evidence, salvage_member_list(evidence.data))
+        if roster := _search_members(session, search, gone):
+            return roster
+    return _build_roster(evidence, salvage_member_list(evidence.data))
 
 
 def _search_members(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:
@@ -79,7 +84,8 @@ def _search_members(session: ClusterSession, search: RosterSearch, gone: Collect
     if not members:
         return None
     membership = replace(listed if listed.members else evidence.record, members=tuple(members))
-    nameless_voters = [member for member in listed.members if not member.name and not member.is_learner]
+    voters = [member for member in listed.members if not member.is_learner]
+    nameless_voters = [voter for voter in voters if not voter.name]
     unexamined = find_unexamined_hosts(session, evidence, listed, members)
     return replace(
         _build_roster(evidence, membership),

@@ -63,13 +63,20 @@ def _may_be_ours(evidence: RosterEvidence, support: _Support) -> bool:
 
 def tied_cluster_id(evidence: RosterEvidence, selected: Membership) -> str:
     """Return the ID of another cluster that has writes and as much support as the selected one; or an empty string."""
-    if not selected.cluster_id or selected.cluster_id == evidence.wanted_id:
-        return ""  # none is selected, or the cluster file has decided
-    for data in evidence.data:
-        is_other_cluster = data.position.cluster_id and data.cluster_id != selected.cluster_id
-        if is_other_cluster and data.is_exact and data.position.has_writes and _is_tied(evidence, selected, data):
+    if not selected.cluster_id:
+        return ""
+    if selected.cluster_id == evidence.wanted_id:
+        return ""  # the cluster file has decided
+    with_writes = [data for data in evidence.data if data.is_exact and data.position.has_writes]
+    for data in with_writes:
+        if _is_of_other_cluster(data, selected) and _is_tied(evidence, selected, data):
             return data.cluster_id
     return ""
+
+
+def _is_of_other_cluster(data: FoundData, selected: Membership) -> bool:
+    has_readable_id = data.position.cluster_id != 0
+    return has_readable_id and data.cluster_id != selected.cluster_id
 
 
 def _is_tied(evidence: RosterEvidence, selected: Membership, other: FoundData) -> bool:
@@ -88,20 +95,21 @@ def _newest_list_of(evidence: RosterEvidence, cluster_id: str) -> Membership:
     return newest(own) or Membership(cluster_id=cluster_id)
 
 
+def _is_in_cluster_file(evidence: RosterEvidence, data: FoundData) -> bool:
+    """Whether the data was found through a host or an endpoint that the cluster file names."""
+    return data.lead.name in evidence.host_names or evidence.is_at_an_endpoint(data.lead)
+
+
 def _support(evidence: RosterEvidence, cluster_id: str) -> _Support:
     """Rate a cluster. Each server counts once, whether it was found through its response, its files or both."""
-    server_ids, ids_in_file = set(), set()
-    for response in evidence.responses:
-        if response.cluster_id == cluster_id:
-            server_ids.add(response.told_by)  # the ID of the server that has responded
-            if response.source in evidence.endpoints:
-                ids_in_file.add(response.told_by)
+    responses = [response for response in evidence.responses if response.cluster_id == cluster_id]
     directories = evidence.intact_data(cluster_id)
-    for data in directories:
-        if data.is_exact:
-            server_ids.add(data.member_id)
-            if data.lead.name in evidence.host_names or evidence.is_at_an_endpoint(data.lead):
-                ids_in_file.add(data.member_id)
+    exact_directories = [data for data in directories if data.is_exact]
+
+    server_ids = {response.told_by for response in responses}  # the IDs of the servers that have responded
+    server_ids |= {data.member_id for data in exact_directories}
+    ids_in_file = {response.told_by for response in responses if response.source in evidence.endpoints}
+    ids_in_file |= {data.member_id for data in exact_directories if _is_in_cluster_file(evidence, data)}
     return _Support(
         has_id_of_cluster_file=cluster_id == evidence.wanted_id,
         is_identified=bool(server_ids) or cluster_id == evidence.record.cluster_id,

@@ -126,7 +126,9 @@ def has_endpoint(member: KnownMember, endpoint: str) -> bool:
 def is_among(member: KnownMember, others: Iterable[KnownMember]) -> bool:
     """Whether one of the others has this member's name or peer URL. IDs change when a member is replaced."""
     for other in others:
-        if (member.name and member.name == other.name) or set(member.peer_urls).intersection(other.peer_urls):
+        has_same_name = bool(member.name) and member.name == other.name
+        shares_peer_url = any(url in other.peer_urls for url in member.peer_urls)
+        if has_same_name or shares_peer_url:
             return True
     return False
 

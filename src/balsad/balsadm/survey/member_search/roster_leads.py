@@ -58,8 +58,10 @@ def _unvisited(
     by_place = {}
     for lead in leads:
         place = (lead.name, lead.peer_urls)
-        if place not in visited_places and lead.name not in gone and lead.id not in gone:
-            by_place[place] = lead
+        is_gone = lead.name in gone or lead.id in gone
+        if is_gone or place in visited_places:
+            continue
+        by_place[place] = lead
     return list(by_place.values())
 
 

@@ -27,26 +27,28 @@ def started_members(evidence: RosterEvidence, listed: Membership) -> list[KnownM
     ids_with_data = {data.member_id for data in evidence.intact_data(listed.cluster_id)}
     responding_ids = {other.told_by for other in lists}
     recorded_ids = {member.id for member in evidence.record.members}
-    existing_ids = ids_with_data | responding_ids | recorded_ids
-    existing = [member for member in listed.members if member.id in existing_ids]
 
     members = []
-    for member in listed.members:
-        if _is_obsolete_entry(member, existing):
-            continue
-        entry = published.get(member.id, member)
-        name = member.name or entry.name or evidence.installed_names.get(member.id)
-        if name or member.id in ids_with_data:
-            members.append(replace(member, name=name or member.id, client_urls=member.client_urls or entry.client_urls))
+    for member in _without_obsolete_entries(listed, existing_ids=ids_with_data | responding_ids | recorded_ids):
+        published_entry = published.get(member.id, member)
+        name = member.name or published_entry.name or evidence.installed_names.get(member.id)
+        client_urls = member.client_urls or published_entry.client_urls
+        if name:
+            members.append(replace(member, name=name, client_urls=client_urls))
+        elif member.id in ids_with_data:  # its data proves that it has started
+            members.append(replace(member, name=member.id, client_urls=client_urls))
     return members
 
 
-def _is_obsolete_entry(member: KnownMember, existing: Sequence[KnownMember]) -> bool:
-    """Whether a member that is known to exist has this entry's name or peer URL, under another ID.
+def _without_obsolete_entries(listed: Membership, existing_ids: set[str]) -> list[KnownMember]:
+    """Drop each entry whose name or peer URL belongs to a member that is known to exist under another ID.
 
     A restore by etcd 3.4 leaves the old members in the db file, beside the new ones.
     """
-    return member not in existing and is_among(member, existing)
+    existing = [member for member in listed.members if member.id in existing_ids]
+    doubtful = [member for member in listed.members if member.id not in existing_ids]
+    obsolete = [member for member in doubtful if is_among(member, existing)]
+    return [member for member in listed.members if member not in obsolete]
 
 
 def with_recorded_members(
@@ -54,17 +56,24 @@ def with_recorded_members(
 ) -> list[KnownMember]:
     """Add the members that only balsadm's record knows."""
     record = evidence.record
-    if listed.cluster_id and listed.cluster_id != record.cluster_id:
-        # The record is of an earlier cluster. Its members count only if the cluster file still has their endpoints.
-        still_wanted = [old for old in record.members if evidence.is_at_an_endpoint(old)]
-        return [*members, *(old for old in still_wanted if not is_among(old, members))]
+    is_record_of_earlier_cluster = bool(listed.cluster_id) and listed.cluster_id != record.cluster_id
+    if is_record_of_earlier_cluster:
+        still_in_cluster_file = [old for old in record.members if evidence.is_at_an_endpoint(old)]
+        return _merged(preferred=members, others=still_in_cluster_file)
     if not listed.members:  # no server and no file has a list
         return list(record.members)
+    if _is_record_newer_than_files(evidence, listed):
+        removed_ids = evidence.removed_ids(listed.cluster_id)
+        recorded = [member for member in record.members if member.id not in removed_ids]
+        return _merged(preferred=recorded, others=members)
+    return list(members)
 
+
+def _is_record_newer_than_files(evidence: RosterEvidence, listed: Membership) -> bool:
     log_ends = [data.position.index for data in evidence.intact_data(listed.cluster_id)]
-    if record.index <= max([listed.index, *log_ends]):
-        return list(members)  # the files know everything that the record does
-    # The record is newer than all data that is left.
-    removed_ids = evidence.removed_ids(listed.cluster_id)
-    recorded = [member for member in record.members if member.id not in removed_ids]
-    return [*recorded, *(member for member in members if not is_among(member, recorded))]
+    return evidence.record.index > max([listed.index, *log_ends])
+
+
+def _merged(*, preferred: Sequence[KnownMember], others: Sequence[KnownMember]) -> list[KnownMember]:
+    """Join two lists. A member that is in both keeps its preferred entry."""
+    return [*preferred, *(member for member in others if not is_among(member, preferred))]

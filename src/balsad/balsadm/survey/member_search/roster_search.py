@@ -94,13 +94,17 @@ class RosterSearch:
         self._follow_leads()
         if known_members(self.evidence):
             return
+        self._add_leads_from_settings()
+        self._follow_leads()
+
+    def _add_leads_from_settings(self) -> None:
+        """Take the members that `initial-cluster` names: on this machine, or else on the endpoints' hosts."""
         connection = self._session.connection
         if connection.detected is not None:  # the cluster was found through this machine's member
             if not connection.detected.stored_members:  # it may be in a crash loop on an empty directory
                 self.evidence.local_endpoints += connection.detected.initial_endpoints
         elif connection.statefulset is None:
             self._configured = configured_members(self._session)
-        self._follow_leads()
 
     def adopt_local_list(self) -> None:
         """Use the list in the files of this machine's member in place of a record. Its members become leads.
@@ -144,9 +148,10 @@ class RosterSearch:
         evidence = self.evidence
         if len(evidence.cluster_ids()) < 2:
             return
-        for data in evidence.data:
+        intact_member_data = [data for data in evidence.data if data.is_exact and data.position.has_log]
+        for data in intact_member_data:
             directory = (data.host.ssh, data.host.data_dir)
-            if not data.is_exact or not data.position.has_log or directory in self._origins_read:
+            if directory in self._origins_read:
                 continue
             self._origins_read.add(directory)
             if (revision := read_rebuild_revision(data.host)) is not None:

@@ -46,7 +46,11 @@ def find_members(sources: Sources, depth: Depth, gone: Collection[str] = ()) -> 
 
 def searches_hosts(session: ClusterSession, depth: Depth) -> bool:
     """Whether `find_members` reads the members' files. That takes seconds on hosts, and needs helpers for pods."""
-    return session.connection.statefulset is None and (depth.is_thorough or not session.recorded)
+    if session.connection.statefulset is not None:
+        return False
+    if session.recorded:
+        return depth.is_thorough  # a quick survey relies on the record
+    return True
 
 
 def probe_known(

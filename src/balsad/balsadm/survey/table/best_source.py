@@ -75,7 +75,7 @@ def _from_survivors(case: Case) -> RecoverQuorum:
 
 
 def _second_choice(case: Case, copies: list[DataCopy]) -> str:
-    """Return the command for the survivors, or else for another kind of copy, as the backup after a damaged member."""
+    """Return the alternative command. It uses the survivors if there are any, or else the best copy of another kind."""
     if case.having(*INTACT):
         return _from_survivors(case).line
     second = next((copy.name for copy in copies if copy.kind is not copies[0].kind), "FILE")

@@ -185,7 +185,8 @@ def data_repair_command(case: Case, member: MemberFacts) -> str:
 
 def failing(case: Case) -> Iterator[Situation]:
     """Advise a diagnostic command for each member that runs but does not serve."""
-    if not case.facts.has_quorum and not case.have_quorum(*RUNNING):
+    is_majority_running = case.facts.has_quorum or case.have_quorum(*RUNNING)
+    if not is_majority_running:
         return  # they only wait for the missing majority
     for condition in (Condition.REJECTING, Condition.NOT_LISTENING, Condition.WAITING, Condition.LAGGING):
         for member in case.having(condition):

@@ -18,7 +18,9 @@ def cloned_members(case: Case) -> Iterator[Situation]:
     by_id = {member.id: member for member in case.facts.members}
     for clone in case.facts.members:
         original = by_id.get(clone.host.data_of)
-        if original is None or original is clone or not clone.host.stop_command:
+        if original is None or original is clone:
+            continue  # it has no other member's data
+        if not clone.host.stop_command:
             continue
         if commands := _commands_against_clone(clone, original, case.facts.leader):
             facts = {"original": original.id}

@@ -27,11 +27,13 @@ def keep_chosen_history(case: Case, others: Sequence[DataCopy]) -> RecoveryActio
     facts, source = case.facts, case.answers.source
     servers = [copy for copy in others if copy.is_server]
     keeps_ours = source in names_of(facts.members) and all(copy.name != source for copy in others)
-    if keeps_ours and not servers:
-        return KeepCurrent()
-    # A server that joins gets the leader's data, which is not the chosen data if the source's hash differs.
-    if keeps_ours and source not in facts.divergent and _can_rejoin_one_by_one(facts):
-        return RecoverMember(servers[0].name, servers[0].peer_url)
+    if keeps_ours:
+        if not servers:
+            return KeepCurrent()
+        # A server that joins gets the leader's data, which is not the chosen data if the source's hash differs.
+        leader_has_chosen_data = source not in facts.divergent
+        if leader_has_chosen_data and _can_rejoin_one_by_one(facts):
+            return RecoverMember(servers[0].name, servers[0].peer_url)
 
     gone = tuple(name for name in names_of(facts.members) if name in case.answers.gone)
     return replace(rebuild_from(case, source, Reset), gone=gone, members=reunited_members(facts, servers))
@@ -57,5 +59,5 @@ def _quorum_depends_on_rival(facts: Facts) -> bool:
     """Whether replacing a rival would cost the quorum: for example, n1 is down, and n3 votes but has extra writes."""
     serving = [member for member in facts.voters if member.health.is_serving]
     has_failed_voter = len(serving) < len(facts.voters)
-    has_spare_voter = len(serving) > quorum_of(len(facts.voters))
-    return has_failed_voter and not has_spare_voter and any(rival.is_member for rival in facts.rivals)
+    needs_every_vote = len(serving) <= quorum_of(len(facts.voters))
+    return has_failed_voter and needs_every_vote and any(rival.is_member for rival in facts.rivals)

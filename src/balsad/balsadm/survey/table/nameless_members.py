@@ -67,7 +67,8 @@ def _nameless_member(member: MemberFacts) -> Situation:
     # A server is set up there. With damaged data, or that of another cluster, it can never join by itself.
     if member.stranger is not None or host.data in (DataState.DAMAGED, DataState.OUTDATED):
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)
-    if host.is_running and (host.has_served or host.position is None):  # it may be serving at an unknown URL
+    may_have_served = host.has_served or host.position is None  # without a position, its files were not read
+    if host.is_running and may_have_served:  # it may be serving at an unknown URL
         return Situation(SituationId.NOT_LISTENING, names, host.log_command, otherwise=joining.line)
     if host.has_served:  # it is stopped, and its data shows that it was a working member
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)

@@ -22,13 +22,13 @@ def ranked_sources(case: Case) -> list[DataCopy]:
     intact = [member_copy(facts, member) for member in case.having(*INTACT)]
     damaged = _salvageable_members(facts)
     others = [copy for copy in facts.copies if copy.kind not in (CopyKind.MEMBER, CopyKind.BACKUP)]
-    if not intact and not damaged:
+    best_members = intact or damaged
+    if not best_members:
         others += _rejected_members(facts)
     if (backup := _latest_backup(facts)) is not None:
         others.append(backup)
     copies = ranked([*intact, *damaged, *others])
 
-    best_members = intact or damaged
     if any(copy.revision for copy in best_members):
         return copies
     # Their data was not read, so no other copy is known to have more.
@@ -51,7 +51,9 @@ def _salvageable_members(facts: Facts) -> list[DataCopy]:
     for member in facts.members:
         copy = member_copy(facts, member)
         is_failed_join = member.host.lacks_log and member.host.has_empty_store
-        if member.host.data is DataState.DAMAGED and not copy.is_unusable and not is_failed_join:
+        if copy.is_unusable or is_failed_join:
+            continue
+        if member.host.data is DataState.DAMAGED:
             copies.append(copy)
     return copies
 

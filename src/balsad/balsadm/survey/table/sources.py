@@ -55,7 +55,8 @@ def unstarted_voters(case: Case) -> Iterator[Situation]:
     """
     unstarted = case.having(Condition.UNSTARTED)
     has_other_faults = case.lost or case.having(Condition.WITHOUT_DATA) or case.facts.has_missed_copies
-    if not unstarted or not case.having(*INTACT) or has_other_faults:
+    has_started_and_unstarted = unstarted and case.having(*INTACT)
+    if has_other_faults or not has_started_and_unstarted:
         return
 
     unreachable = tuple(member.id for member in unstarted if member.host.access is HostAccess.UNREACHABLE)

@@ -55,7 +55,8 @@ def refused_access(case: Case) -> Iterator[Situation]:
 def unread_hashes(case: Case) -> Iterator[Situation]:
     """Ask for the missing hashes if members differ, and only the hashes can show which of them is wrong."""
     facts = case.facts
-    if not facts.unknown_hashes or not _is_difference_undecided(facts):
+    needs_hashes = bool(facts.unknown_hashes) and _is_difference_undecided(facts)
+    if not needs_hashes:
         return
     unknown = next(iter(facts.unknown_hashes.values()))
     situation = Situation(
@@ -63,8 +64,9 @@ def unread_hashes(case: Case) -> Iterator[Situation]:
     )
     if unknown.needs_login:
         yield replace(situation, command=recover_with("--user", "root"))
-    elif not case.answers.source and not _is_minority_compared(case):
-        # A hash may never become readable, as after a compaction. The operator or a comparison then decides instead.
+    elif case.answers.source or _is_minority_compared(case):
+        return  # the operator or a comparison has decided; a hash may never become readable, as after a compaction
+    else:
         yield replace(situation, command=RECOVER, otherwise=recover_with("--from", "MEMBER", "--dry-run"))
 
 
