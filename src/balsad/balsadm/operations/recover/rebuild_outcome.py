@@ -19,7 +19,8 @@ def describe_outcome(
     plan: ClusterPlan, journal: Journal, cluster: ClusterClient, joined: Sequence[MemberHost], name: str
 ) -> Outcome:
     """Describe the new cluster on the hosts `joined`, which messages call `name`."""
-    result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": plan.new_cluster_id}
+    cluster_id = plan.new_cluster_id or plan.made_id
+    result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": cluster_id}
     sentences, findings = [], []
     if plan.tail is not None:
         result |= {"source": plan.source, "tail": plan.tail}
@@ -29,7 +30,7 @@ def describe_outcome(
         findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
     if plan.was_corrupt:
         findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
-    is_full = not cluster.accepts_writes()
+    is_full = not cluster.settled(cluster.accepts_writes)
     if is_full:
         findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
     misconfigured = plan.relocation.misconfigured(joined)
@@ -40,6 +41,6 @@ def describe_outcome(
         result=result,
         sentences=(*sentences, Note(text_id, places)),
         findings=tuple(findings),
-        cluster_id=plan.new_cluster_id or plan.made_id,
+        cluster_id=cluster_id,
         known=(*plan.known, *plan.relocation.former),
     )

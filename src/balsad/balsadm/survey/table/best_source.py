@@ -62,7 +62,8 @@ def best_copy(case: Case) -> Iterator[Situation]:
     has_alternatives = len(copies) > 1 and not all(map(is_survivor, copies))
     if situation.action is None or has_alternatives:
         situation = replace(situation, copies=tuple(copies))
-    yield situation.with_facts(survivors=", ".join(survivors), source=best.name, revision=best.revision)
+    chosen = next((copy for copy in filter(is_survivor, copies) if copy.name == case.answers.source), best)
+    yield situation.with_facts(survivors=", ".join(survivors), source=chosen.name, revision=chosen.revision)
 
 
 def no_source(case: Case) -> Iterator[Situation]:
