@@ -17,7 +17,7 @@ The planner calls `detect_members`, and then `find_hosts`:
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import date
 from functools import cached_property
 from typing import NamedTuple
@@ -41,6 +41,7 @@ from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
 
 
 class HostSilent(Problem):
@@ -62,6 +63,7 @@ class HostFinder:
     output: Output
     cluster: ClusterClient
     request: RebuildRequest
+    _warned_about: set[KnownMember] = field(default_factory=set, init=False)
 
     # ---- members
 
@@ -90,7 +92,18 @@ class HostFinder:
         others = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
         added = {member.name: member for member in others if member.name not in known.names}
         members = sorted((*known.members, *added.values()), key=lambda member: member.name)
+        self._warn_of_unreadable_hosts(roster, members)
         return FoundMembers(with_defined_members(replace(known, members=tuple(members))), roster)
+
+    def _warn_of_unreadable_hosts(self, roster: Roster, members: Sequence[KnownMember]) -> None:
+        """Name, once, each host that may hide a further server. The members' own hosts are checked by `find_hosts`."""
+        for place, problem in roster.unreadable:
+            is_member_endpoint = any(has_endpoint(member, url) for member in members for url in place.client_urls)
+            if is_among(place, members) or is_member_endpoint or place in self._warned_about:
+                continue
+            self._warned_about.add(place)
+            reason = self.output.text.reason(problem.id, problem.facts)
+            self.output.note("recover.host-unsearched", name=place.name or place.id, reason=reason)
 
     def _peers_of_source(self, roster: Roster) -> list[KnownMember]:
         """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""

@@ -47,6 +47,8 @@ class Roster:
     """Unreachable hosts that may have a member whose name or existence no examined member knows."""
     declared_gone: Sequence[KnownMember] = ()
     """Such hosts that the operator has declared lost."""
+    unreadable: Sequence[tuple[KnownMember, Problem]] = ()
+    """Hosts, of members or not, that respond but could not be searched for data."""
     rival_id: str = ""
     """The ID of another cluster for which there is as much evidence; empty if there is none."""
     in_use: Sequence[MemberHost] = ()
@@ -102,6 +104,7 @@ def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
         membership=replace(membership, members=members),
         responses=evidence.responses,
         strays=find_strays(evidence, membership, rival_id),
+        unreadable=list(evidence.unreadable.items()),
         rival_id=rival_id,
         in_use=[data.host for data in evidence.data if data.position.is_reported and not data.position.has_log],
     )

@@ -62,6 +62,8 @@ class RosterEvidence:
     data: list[FoundData] = field(default_factory=list)
     unreachable: dict[KnownMember, Problem] = field(default_factory=dict)
     """The leads whose hosts do not respond."""
+    unreadable: dict[KnownMember, Problem] = field(default_factory=dict)
+    """The leads whose hosts respond, but could not be searched, for example for lack of a permission."""
     installed_names: dict[str, str] = field(default_factory=dict)
     """By member ID: the names in the settings on the hosts."""
     rebuilt_at: dict[str, int] = field(default_factory=dict)

@@ -18,6 +18,7 @@ from balsad.balsadm.history.salvage import salvage
 from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -30,7 +31,7 @@ from balsad.server.offline.errors import OpsError
 
 @dataclass(frozen=True, slots=True)
 class ReadHost:
-    """The data directories to which a lead points; none if the host gives no evidence."""
+    """The data directories to which a lead points; none if the host has none."""
 
     data: Sequence[FoundData] = ()
     installed_names: Mapping[str, str] = field(default_factory=dict)
@@ -44,10 +45,8 @@ class RunningPod:
     host: MemberHost
 
 
-def read_host(
-    session: ClusterSession, evidence: RosterEvidence, lead: KnownMember
-) -> ReadHost | RunningPod | HostUnreachable:
-    """Read the data directories to which a lead points. It can run in a thread."""
+def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMember) -> ReadHost | RunningPod | Problem:
+    """Read the data directories to which a lead points, or return why that has failed. It can run in a thread."""
     settings = session.connection.host_settings(lead.name)
     installation = inspect_installation(replace(lead, name=lead.name or lead.id), settings)
     if isinstance(installation.problem, HostUnreachable):
@@ -57,12 +56,12 @@ def read_host(
     try:
         hosts = [installation.host_with_data()] if is_exact else find_any_data(lead.name, lead.peer_urls, settings)
         positions = read_positions(hosts)
-    except HostUnreachable as problem:
-        return problem
     except FilesInUse:
         return RunningPod(installation.host)
-    except Problem:
-        return ReadHost()  # an operation that needs this host reports why it cannot be read
+    except Problem as problem:
+        return problem
+    if isinstance(installation.problem, PermissionMissing) and not hosts:
+        return installation.problem  # the data may be in the place that could not be read
 
     data = [FoundData(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]
     if is_exact:  # then there is exactly one directory

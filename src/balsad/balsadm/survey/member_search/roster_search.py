@@ -22,7 +22,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_cluster import newest_list
@@ -134,8 +134,10 @@ class RosterSearch:
                 evidence.installed_names.update(result.installed_names)
             elif isinstance(result, RunningPod):
                 running_pods.append((lead, result.host))
-            else:
+            elif isinstance(result, HostUnreachable):
                 evidence.unreachable[lead] = result
+            else:
+                evidence.unreadable[lead] = result
         for lead, host in running_pods:  # their API is asked here, because only this thread may use the client
             (position,) = read_positions([host], or_ask=self._cluster)
             evidence.data.append(FoundData(lead, host, position, is_exact=True))

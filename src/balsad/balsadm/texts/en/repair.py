@@ -95,6 +95,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.host-unreachable": 'Cannot reach {host}, the host of {member}: {reason}. If ssh needs another name or user, set {member} = {{ ssh = "USER@HOST" }} under [clusters.NAME.hosts] in the cluster file.',
     "problem.host-failed": "A command failed on {host}: {reason}.",
     "recover.data": "The data of {member} is in {path} on {host}, according to {source}.",
+    "recover.host-unsearched": "Warning: the host of {name} could not be searched for data. If it has a server of this cluster, the rebuild neither stops it nor keeps the writes that only it has. Cause: {reason}",
     "recover.data-lost": "The data of {member} is lost: {path} on {host}, its data directory according to {source}, does not exist.",
     "problem.no-service": 'Cannot detect how the etcd of {member} on {host} is started ({service}): no static pod or service runs it. Set {member} = {{ stop = "COMMAND", start = "COMMAND" }} under [clusters.NAME.hosts] in the cluster file.',
     "problem.unit-unconfigured": "{source} sets no URL, so it would start a new, empty member. If its settings were lost, restore them.",

@@ -95,6 +95,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.host-unreachable": '无法连接 {member} 的主机 {host}：{reason}。如果 ssh 需要其他主机名或用户，请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ ssh = "USER@HOST" }}。',
     "problem.host-failed": "命令在 {host} 上执行失败：{reason}。",
     "recover.data": "根据 {source}，{member} 的数据位于 {host} 的 {path}。",
+    "recover.host-unsearched": "警告：无法在 {name} 的主机上查找数据。如果该主机上有此集群的服务器，重建既不会停止它，也不会保留仅存在于它上面的写入。原因：{reason}",
     "recover.data-lost": "{member} 的数据已丢失：根据 {source}，其数据目录是 {host} 的 {path}，但该目录不存在。",
     "problem.no-service": '无法检测 {host} 上 {member} 的 etcd 如何启动（{service}）：没有运行它的静态 Pod 或服务。请在集群文件的 [clusters.NAME.hosts] 下设置 {member} = {{ stop = "COMMAND", start = "COMMAND" }}。',
     "problem.unit-unconfigured": "{source} 没有设置任何 URL，因此会启动一个新的空成员。如果它的配置已丢失，请恢复配置。",
