@@ -493,4 +493,4 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
 
     plan = run(f"recover member {odd.name} --dry-run")["result"]
 
-    assert plan["lost_writes"]["uncompared"] == [odd.name]
+    assert plan["lost_writes"]["unexamined"] == [odd.name]
