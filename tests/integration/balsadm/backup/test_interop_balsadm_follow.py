@@ -16,7 +16,7 @@ import pytest
 from balsad.client import Client
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 
 @pytest.fixture(autouse=True)
@@ -135,3 +135,16 @@ def test_a_changed_password_file_applies_without_a_restart(tmp_path: Path) -> No
             password.write_text("new")
 
             wait_for(lambda: list(tmp_path.glob("target/timelines/*/seen-*-4-on")), "a record of the new password")
+
+
+@pytest.mark.long
+def test_a_signal_that_reaches_another_thread_ends_the_command(tmp_path: Path) -> None:
+    with Member() as etcd:
+        ask("cluster", "add", "prod", "--endpoints", etcd.endpoint)
+        with follower(tmp_path / "follower.log") as process:
+            wait_for(lambda: ask("backup", "list")["backups"], "a full backup")
+            _, oldest_worker, *_ = os.listdir(f"/proc/{process.pid}/task")
+
+            os.kill(int(oldest_worker), signal.SIGTERM)  # Linux prefers the thread that is named
+
+            assert process.wait(TIMEOUT_S) == 0

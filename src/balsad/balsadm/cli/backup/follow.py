@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import signal
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from typing import Final
 
@@ -12,6 +12,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.continuous import ContinuousBackup
 
 _RETRY_S: Final = 2.0
+_SIGNAL_CHECK_S: Final = 1.0
 
 
 def run(context: Context) -> None:
@@ -29,7 +30,11 @@ def run(context: Context) -> None:
         for other in others:
             other.add_done_callback(stop)
         try:
-            archiver = pool.submit(first.run, retries_all=False).result()
+            running = pool.submit(first.run, retries_all=False)
+            # A signal that reaches another thread does not wake this one, which alone runs the handlers.
+            while not running.done():
+                wait([running], _SIGNAL_CHECK_S)
+            archiver = running.result()
         finally:
             stop()
     archivers = list(filter(None, [archiver, *(other.result() for other in others)]))
