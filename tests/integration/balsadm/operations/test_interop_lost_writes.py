@@ -482,9 +482,9 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
         raise OSError("No space left on device")
 
     odd = next(host for host in cluster.hosts if host is not cluster.leader())
-    cluster.put("load/key", "honest", odd)
-    for number in range(40):  # the newest writes agree
-        cluster.put("heartbeat", str(number), odd)
+    with Client([odd.client_url], timeout=60) as client:
+        for number in range(81):  # samples see only the first and the last writes
+            client.put(f"load/{number}", "honest" if number == 40 else "same")
     odd.stop()
     tamper(odd.data_dir)
     odd.start()
@@ -493,4 +493,4 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
 
     plan = run(f"recover member {odd.name} --dry-run")["result"]
 
-    assert plan["lost_writes"]["unexamined"] == [odd.name]
+    assert plan["lost_writes"]["unexamined"] == [odd.name], plan
