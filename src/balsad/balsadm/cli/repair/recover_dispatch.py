@@ -162,7 +162,9 @@ class _Terminal:
 
     def conclude(self, report: Report, *, has_changed: bool) -> None:
         facts = report.facts
-        self.output.result["unverified"] = unverified = [member.name for member in facts.unverified_members]
+        unverified = [member.name for member in facts.unverified_members]
+        if unverified:
+            self.output.result["unverified"] = unverified
         if unverified and not has_changed and not facts.has_errors:
             label = self.context.session.connection.label
             self.output.say("recover.unverified", name=label, members=", ".join(unverified))
