@@ -73,21 +73,21 @@ def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) ->
         gatherer.unread("backups", url, reason)
         if problem.id == _NOT_MOUNTED:
             remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
-            gone = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
-            gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, gone))
+            unmounted = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
+            gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, unmounted))
         return
     gatherer.backups(health.backups[:BACKUPS_READ], health.target)
 
     facts = gatherer.facts
-    own = []
+    of_first_target = []
     for finding in health.findings:
         if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
             continue
-        own.append(finding)
-    others = list(facts.backup_findings)
-    if any(finding.id == _POLICY_OUTDATED for finding in own):  # one command updates both targets
-        others = [finding for finding in others if finding.facts.get("cause") != _POLICY_OUTDATED]
-    gatherer.facts = replace(facts, backup_findings=(*own, *others), backup_health=health)
+        of_first_target.append(finding)
+    gathered_before = list(facts.backup_findings)
+    if any(finding.id == _POLICY_OUTDATED for finding in of_first_target):  # one command updates both targets
+        gathered_before = [finding for finding in gathered_before if finding.facts.get("cause") != _POLICY_OUTDATED]
+    gatherer.facts = replace(facts, backup_findings=(*of_first_target, *gathered_before), backup_health=health)
 
 
 def _after_mounting(url: str) -> str:

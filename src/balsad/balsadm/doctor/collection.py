@@ -96,12 +96,12 @@ def _gather_machine(gatherer: Gatherer, root: str) -> None:
     )
 
     # Find other clusters' servers whose port the local member holds. This cluster's have findings of their own.
-    listed = {url for member in facts.members for url in member.peer_urls}
-    conflicts = [item for item in port_conflicts(installed) if listed.isdisjoint(item.member.server.peer_urls)]
+    peer_urls = {url for member in facts.members for url in member.peer_urls}
+    conflicts = [item for item in port_conflicts(installed) if peer_urls.isdisjoint(item.member.server.peer_urls)]
 
     flags, data_dir = ({}, "") if local_member is None else (local_member.flags, local_member.data_dir)
     if data_dir and not data_dir.startswith(root):
         data_dir = os.path.join(root, data_dir.lstrip("/"))
     machine = inspect_machine(root, flags, data_dir, facts.backup_target)
-    ports = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is local_member)
-    gatherer.facts = replace(facts, machine=replace(machine, port_findings=ports))
+    port_findings = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is local_member)
+    gatherer.facts = replace(facts, machine=replace(machine, port_findings=port_findings))

@@ -95,13 +95,13 @@ class Gatherer:
         def read_metrics(member: MemberFacts) -> MemberFacts:
             return http_probes.read_metrics(member, connection, tls, texts, uses_ssh=uses_ssh)
 
-        read = {}
+        updated_by_id = {}
         for member, result in http_probes.map_concurrently(self.facts.responding, read_metrics):
             if isinstance(result, str):  # the reason for a failure
                 self.unread("metrics", member.name, result)
             else:
-                read[member.id] = result
-        members = [read.get(member.id, member) for member in self.facts.members]
+                updated_by_id[member.id] = result
+        members = [updated_by_id.get(member.id, member) for member in self.facts.members]
         self.facts = replace(self.facts, members=tuple(members))
 
     def peer_ports(self) -> None:
@@ -114,9 +114,9 @@ class Gatherer:
         errors = dict(http_probes.map_concurrently(urls, http_probes.connect))
 
         def with_error(member: MemberFacts) -> MemberFacts:
-            own = [errors.get(url) or "" for url in member.peer_urls]
-            have_all_failed = bool(own) and all(own)
-            return replace(member, peer_error=own[0]) if have_all_failed else member
+            url_errors = [errors.get(url) or "" for url in member.peer_urls]
+            have_all_failed = bool(url_errors) and all(url_errors)
+            return replace(member, peer_error=url_errors[0]) if have_all_failed else member
 
         self.facts = replace(self.facts, members=tuple(map(with_error, self.facts.members)))
 

@@ -148,15 +148,17 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
         return facts
     from balsad.balsadm.hosts.supervisors.statefulset.replicas import crash_loop, replica_findings
 
-    members = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
+    identities = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
 
-    def with_crashes(member: MemberFacts, known: KnownMember) -> MemberFacts:
-        crashes, command = crash_loop(statefulset, known) if member.health in (Health.STOPPED, Health.DOWN) else (0, "")
+    def with_crashes(member: MemberFacts, identity: KnownMember) -> MemberFacts:
+        crashes, command = (
+            crash_loop(statefulset, identity) if member.health in (Health.STOPPED, Health.DOWN) else (0, "")
+        )
         return replace(member, crashes=crashes, crash_log=command)
 
     try:
-        described = tuple(map(with_crashes, facts.members, members))
-        return replace(facts, members=described, replica_findings=tuple(replica_findings(statefulset, members)))
+        described = tuple(map(with_crashes, facts.members, identities))
+        return replace(facts, members=described, replica_findings=tuple(replica_findings(statefulset, identities)))
     except Problem as problem:
         reason = sources.output.text.reason(problem.id, problem.facts)
         return replace(facts, unread=(*facts.unread, Unread(source="hosts", about=statefulset.title, reason=reason)))

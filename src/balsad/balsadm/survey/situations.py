@@ -264,24 +264,24 @@ def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
         return find(Stage.OPERATION)
     if not facts.members:
         return find(Stage.NO_MEMBERS)
-    found = find(Stage.ANY) + find(Stage.QUORUM if facts.has_quorum else Stage.NO_QUORUM)
+    matching = find(Stage.ANY) + find(Stage.QUORUM if facts.has_quorum else Stage.NO_QUORUM)
     if sources.needs_new_cluster(case):
-        found += find(Stage.NEW_CLUSTER)[:1]  # each of these rules assumes that none before it matches
-    return found or find(Stage.LAST)
+        matching += find(Stage.NEW_CLUSTER)[:1]  # each of these rules assumes that none before it matches
+    return matching or find(Stage.LAST)
 
 
 def situation_of(facts: Facts, member: str = "") -> Situation:
     """Return the way out for one member or, without a name, for a finding about the whole cluster."""
-    found = situations(facts)
-    first = found[0]
-    affects_all = facts.repair is not None or not facts.has_quorum or first.id in (Id.CLONE, Id.UNCOMPARED)
+    matching = situations(facts)
+    way_out = matching[0]
+    affects_all = facts.repair is not None or not facts.has_quorum or way_out.id in (Id.CLONE, Id.UNCOMPARED)
     if affects_all:
-        return first
+        return way_out
 
-    for situation in found:
+    for situation in matching:
         is_about_it = member in situation.members if member else not situation.members
         if is_about_it:
             # No member is replaced or removed before the operator has chosen a history.
             discards_data = isinstance(situation.action or situation.offer, RecoverMember | RemoveLost)
-            return first if discards_data and first.question is Question.HISTORY else situation
-    return first
+            return way_out if discards_data and way_out.question is Question.HISTORY else situation
+    return way_out

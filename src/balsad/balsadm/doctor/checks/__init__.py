@@ -236,12 +236,12 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
         if ids and id not in ids:
             continue
         for finding in check.run(facts):
-            declared = _declared(finding, check, facts)
+            declared = _with_severity_and_advice(finding, check, facts)
             findings.append(recovery.beside_repair(facts, declared))
     return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)
 
 
-def _declared(finding: Finding, check: Check, facts: Facts) -> Finding:
+def _with_severity_and_advice(finding: Finding, check: Check, facts: Facts) -> Finding:
     """Give a finding the severity and the advice that its check declares."""
     finding = replace(finding, severity=check.severity or finding.severity)
     if check.is_advised and not finding.remedy:

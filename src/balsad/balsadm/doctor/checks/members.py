@@ -153,13 +153,13 @@ def version_mixed(facts: Facts) -> Iterator[Finding]:
     # A series is a pair such as (3, 5). A shorter one is of no use for planning an upgrade.
     oldest = min((member.minor_version for member in facts.responding if len(member.minor_version) > 1), default=())
     # An upgrade cannot skip a series, so the oldest member may need another one first.
-    following = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
+    next_series = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
     for member in facts.responding:
         if member.minor_version != newest:
             fields, remedy = {"found": member.version, "wanted": series_name(newest)}, member.start
-            if following:
-                fields |= {"state": "skips", "following": following}
-                remedy = f"balsadm upgrade --check --to {following}"
+            if next_series:
+                fields |= {"state": "skips", "following": next_series}
+                remedy = f"balsadm upgrade --check --to {next_series}"
             yield Finding(id="version-mixed", about=member.name, remedy=remedy, facts=fields)
 
 

@@ -16,10 +16,10 @@ _SIGN: Final = "openssl x509 -req -copy_extensions copyall -CA ca.pem -CAkey ca-
 
 def cert_expiry(facts: Facts) -> Iterator[Finding]:
     """Report certificates that expire soon, or have expired. Of a member's two, only the earlier one counts."""
-    first: dict[str, CertificateFacts] = {}
+    earliest_by_owner: dict[str, CertificateFacts] = {}
     for certificate in sorted(facts.certificates, key=lambda certificate: certificate.expires_at):
-        first.setdefault(certificate.about, certificate)
-    for certificate in first.values():
+        earliest_by_owner.setdefault(certificate.about, certificate)
+    for certificate in earliest_by_owner.values():
         days = int((certificate.expires_at - facts.now) // _DAY_S)
         if days >= _SOON_DAYS:
             continue
@@ -66,13 +66,13 @@ _STALE_DAYS: Final = 30
 
 def open_to_all(facts: Facts) -> Iterator[Finding]:
     """Report a client URL at which other machines can read and write everything, without TLS or a password."""
-    urls = [url for member in facts.members for url in member.client_urls if url.startswith("http://")]
-    reached = [url for url in urls if not is_loopback(url)]
-    if reached and facts.has_users is False:
+    plain_urls = [url for member in facts.members for url in member.client_urls if url.startswith("http://")]
+    exposed_urls = [url for url in plain_urls if not is_loopback(url)]
+    if exposed_urls and facts.has_users is False:
         # Only the harmless first step: enabling authentication locks out every client without credentials.
         steps = (("user", "add", "root"), ("user", "grant-role", "root", "root"))
         remedy = " && ".join(facts.etcdctl(*step) for step in steps)
-        yield Finding(id="open-to-all", about=reached[0], remedy=remedy)
+        yield Finding(id="open-to-all", about=exposed_urls[0], remedy=remedy)
 
 
 def cron_every_minute(facts: Facts) -> Iterator[Finding]:

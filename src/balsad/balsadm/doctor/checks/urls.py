@@ -172,19 +172,19 @@ def _urls_of_several_members(facts: Facts) -> Iterator[Finding]:
 def name_mismatch(facts: Facts) -> Iterator[Finding]:
     """Report names in --initial-cluster or the cluster file that differ from those in the member list."""
     named = [member for member in facts.members if member.name != member.id]  # an unstarted member has only an ID
-    names = {address(url): member.name for member in named for url in member.peer_urls}
+    names_by_address = {address(url): member.name for member in named for url in member.peer_urls}
     flags = facts.flags
     for name, url in _initial_peers(flags):
-        correct = names.get(address(url), name)
+        correct = names_by_address.get(address(url), name)
         if name != correct:
             fields = {"wanted": correct, "place": "--initial-cluster"}
             yield Finding(id="name-mismatch", about=name, remedy=_initial_cluster(facts), facts=fields)
-    hosts = f"clusters.{facts.title}.hosts"
-    missing = [name for name in names.values() if name not in facts.host_names]
+    section = f"clusters.{facts.title}.hosts"
+    unconfigured = [name for name in names_by_address.values() if name not in facts.host_names]
     for name in facts.host_names:
-        if missing and name not in names.values():
-            fields = {"wanted": " / ".join(missing), "place": f"[{hosts}]"}
-            yield Finding(id="name-mismatch", about=name, remedy=f"[{hosts}.{missing[0]}]", facts=fields)
+        if unconfigured and name not in names_by_address.values():
+            fields = {"wanted": " / ".join(unconfigured), "place": f"[{section}]"}
+            yield Finding(id="name-mismatch", about=name, remedy=f"[{section}.{unconfigured[0]}]", facts=fields)
 
 
 def _initial_peers(flags: Mapping[str, str]) -> list[tuple[str, str]]:

@@ -53,8 +53,8 @@ _UNEVEN_BYTES: Final = 256 << 10
 
 def save_history(cluster: ClusterClient, path: str) -> MemberStatus:
     """Save the snapshot of a voter, if possible a follower, and return that member. Raises Problem."""
-    voters = [member for member in cluster.probe() if is_in_quorum(member) and member.role == "follower"]
-    source = voters[0] if voters else cluster.leader()
+    followers = [member for member in cluster.probe() if is_in_quorum(member) and member.role == "follower"]
+    source = followers[0] if followers else cluster.leader()
     save_snapshot(cluster, source, path)
     return source
 
@@ -85,25 +85,25 @@ class FreeSpace(Operation[SpacePlan]):
 
     def steps(self) -> list[Step]:
         plan = self.plan
-        last = [Step("defragment", self._defragment), Step("clear-alarm", self._clear_alarm)]
+        final_steps = [Step("defragment", self._defragment), Step("clear-alarm", self._clear_alarm)]
         if not plan.compacts:
-            return last
+            return final_steps
         return [
             # The planner has saved it. The step shows it in the plan, and checks that the file still exists.
             Step("keep-backup", lambda: None, {"path": plan.backup, "member": plan.source}, saves=plan.backup),
             Step("compact", self._compact, {"revision": plan.revision}),
-            *last,
+            *final_steps,
         ]
 
     def outcome(self) -> Outcome:
         plan = self.plan
-        places: JournalFacts = {
+        text_fields: JournalFacts = {
             "name": self.journal.cluster,
             "path": plan.backup,
             "before": humanize_bytes(plan.size_before),
             "after": humanize_bytes(plan.size_after),
         }
-        sentences = [Note("space.done" if plan.compacts else "space.defragmented", places)]
+        sentences = [Note("space.done" if plan.compacts else "space.defragmented", text_fields)]
         sentences += [Note("space.then-member", {"member": name, "quoted": quote(name)}) for name in plan.left_out]
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
         return Outcome(result=result, sentences=tuple(sentences))
@@ -122,14 +122,14 @@ class FreeSpace(Operation[SpacePlan]):
 
         The request waits only for the leader. A follower that is defragmented too early would keep a large file.
         """
-        last: list[int] = []
-        since = time.monotonic()
-        while time.monotonic() - since < _SIZES_STABLE_S:
-            used = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
-            if not used or _are_about_equal(used):
+        previous_sizes: list[int] = []
+        changed_at = time.monotonic()
+        while time.monotonic() - changed_at < _SIZES_STABLE_S:
+            used_sizes = [voter.status.dbSizeInUse for voter in self._voters() if voter.status is not None]
+            if not used_sizes or _are_about_equal(used_sizes):
                 return
-            if used != last:
-                last, since = used, time.monotonic()
+            if used_sizes != previous_sizes:
+                previous_sizes, changed_at = used_sizes, time.monotonic()
             time.sleep(0.1)
 
     def _voters(self) -> list[MemberStatus]:

@@ -89,8 +89,8 @@ class KeptSource:
         host = plan.host_of(source.name)
         if any(log.cluster_id == source.cluster_id and log.end > source.end for log in positions):
             # While clients write, the log that was read last is the longest. Only what the source still lacks is lost.
-            (again,) = read_positions([host], or_ask=self._cluster)
-            source = again if again.has_log else source
+            (reread,) = read_positions([host], or_ask=self._cluster)
+            source = reread if reread.has_log else source
         kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
         return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, host))
 

@@ -177,5 +177,5 @@ class MemberPlanner:
         if not can_test_connections(host):
             return
         peers = [known_member(other) for other in self.others if other.is_healthy]
-        hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
-        refuse_isolated(host, hosts)
+        peer_hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
+        refuse_isolated(host, peer_hosts)

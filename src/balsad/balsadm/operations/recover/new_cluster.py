@@ -113,6 +113,11 @@ class NewCluster(Operation[ClusterPlan]):
         )
 
     def outdated_steps(self) -> Sequence[str]:
+        """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile.
+
+        Before STOP is done, that is STAGE. After it, with a survivor as the source and no data replaced yet, it is
+        STOP to MAKE if a member runs or has more than COPY. `steps_to_repeat` also raises if resuming is unsafe.
+        """
         return steps_to_repeat(self)
 
     def way_forward(self) -> list[str]:
@@ -132,7 +137,7 @@ class NewCluster(Operation[ClusterPlan]):
             steps.append(Step(RebuildStep.MAKE, self._make, {"members": members}))
         steps += plan.relocation.steps_after_stop(plan.stamp)
         steps.append(Step(RebuildStep.PLACE, self._place, starts=[work.host for work in self._joining]))
-        steps.append(Step(RebuildStep.COMPARE, self._compare))
+        steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up))
         return steps
 
     def outcome(self) -> Outcome:
@@ -172,6 +177,7 @@ class NewCluster(Operation[ClusterPlan]):
         self.journal.discard(NEW_DB, SNAPSHOT, *map(archive_name, plan.members))
         on_all(self._joining, lambda work: staging.discard(work.host, plan.stamp))
         HostWork(plan.host_of(source), plan.stamp).fetch_data_dir(self.journal.path(COPY))
+        # `has_new_db` is false from here on, so APPLY and MAKE no longer skip their work.
         return replace(plan.without_new_db(), source=source)
 
     def _apply(self) -> ClusterPlan:
@@ -223,8 +229,8 @@ class NewCluster(Operation[ClusterPlan]):
         if (plan := self.plan).origin is not None:
             start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
 
-    def _compare(self) -> ClusterPlan:
-        """Wait until all members serve. The goal then compares their keys."""
+    def _await_and_clean_up(self) -> ClusterPlan:
+        """Wait until all members serve, clear the CORRUPT alarm, and delete work files. The goal compares the keys."""
         cluster = self.cluster
         members = await_new_cluster(cluster, self.plan)
         # The source has brought its alarms along. All members have its keys, so this one would only refuse every write.

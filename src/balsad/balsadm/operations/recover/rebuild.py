@@ -97,32 +97,36 @@ class RebuildPlanner:
 
     def from_survivor(self) -> ClusterPlan:
         """Plan a cluster with the data of the member in --from, or else of the one with the newest log."""
-        found, wanted = self.find_members(), self.request.source_member
-        known = found.known
-        self._refuse_quorum_at_other_urls(known)
-        self._refuse_expired_certificates(known)
-        plan = self._layout.plan_hosts(found)
-        if not wanted:
-            self._refuse_two_clusters(found)
+        detection, from_name = self.find_members(), self.request.source_member
+        old_cluster = detection.known
+        self._add_endpoints_and_refuse_quorum(old_cluster)
+        self._refuse_expired_certificates(old_cluster)
+        plan = self._layout.plan_hosts(detection)
+        if not from_name:
+            self._refuse_two_clusters(detection)
 
         logs = read_positions(plan.hosts, self.journal.directory, or_ask=self.cluster)
         try:
-            best = choose(logs, wanted, self.session.recorded_id or known.cluster_id)
+            chosen_log = choose(logs, from_name, self.session.recorded_id or old_cluster.cluster_id)
         except NoSurvivor:
-            if len(known.members) == 1 and has_data(plan.hosts[0]):  # a sole member's damaged files are all there is
+            # A sole member's damaged files are all there is.
+            if len(old_cluster.members) == 1 and has_data(plan.hosts[0]):
                 return self._with_salvaged_data(plan)
             raise
-        source = SourceVerifier(self.cluster, self.journal, known, plan.hosts).first_intact(logs, best, wanted)
-        if not wanted:
-            self._check_automatic_choice(source.log, plan, known)
-        SourceReport(self.session, self.output, self.request, self.is_start_enough).report(plan, source)
-        return self._with_survivor_data(plan, source)
+        # Without --from, another member with an equal log replaces a chosen one whose data does not restore.
+        verified = SourceVerifier(self.cluster, self.journal, old_cluster, plan.hosts).first_intact(
+            logs, chosen_log, from_name
+        )
+        if not from_name:
+            self._check_automatic_choice(verified.log, plan, old_cluster)
+        SourceReport(self.session, self.output, self.request, self.is_start_enough).report(plan, verified)
+        return self._with_survivor_data(plan, verified)
 
-    def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, known: Membership) -> None:
+    def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, old_cluster: Membership) -> None:
         """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
         self.session.check_cluster(f"{chosen.cluster_id:x}")
         if not self.request.names_members:
-            refuse_newer_elsewhere(self.output, chosen, plan.hosts, [*self.session.recorded, known])
+            refuse_newer_elsewhere(self.output, chosen, plan.hosts, [*self.session.recorded, old_cluster])
 
     def _with_survivor_data(self, plan: ClusterPlan, source: VerifiedSource) -> ClusterPlan:
         """Record the survivor in the plan, and make the new data if there is a consistent copy of its files."""
@@ -140,32 +144,32 @@ class RebuildPlanner:
         plan = with_applied_log(plan, self.journal.directory, source.copy.uncommitted)
         return self._make_data(plan, SourceFile(source.copy.db, plan.source, is_from_member=True))
 
-    def _refuse_two_clusters(self, found: FoundMembers) -> None:
+    def _refuse_two_clusters(self, detection: FoundMembers) -> None:
         """Leave the choice to the operator if the members belong to two clusters, with equal evidence for each."""
-        known = found.known
-        if rival_id := found.roster.rival_id:
-            facts = {"found": known.cluster_id, "other": rival_id, "known": ", ".join(known.names)}
+        old_cluster = detection.known
+        if rival_id := detection.roster.rival_id:
+            facts = {"found": old_cluster.cluster_id, "other": rival_id, "known": ", ".join(old_cluster.names)}
             retry = self.output.retry_command
-            commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in known.names]
+            commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in old_cluster.names]
             raise Problem("two-clusters", code=REFUSED, **facts).suggest(*commands)
 
     # ---- from other sources
 
     def from_damaged_data(self) -> ClusterPlan:
         """Plan a cluster with what can be salvaged of one member's files."""
-        found = self.find_members()
-        self._refuse_quorum_at_other_urls(found.known)
-        self._refuse_expired_certificates(found.known)
-        return self._with_salvaged_data(self._layout.plan_hosts(found))
+        detection = self.find_members()
+        self._add_endpoints_and_refuse_quorum(detection.known)
+        self._refuse_expired_certificates(detection.known)
+        return self._with_salvaged_data(self._layout.plan_hosts(detection))
 
     def _with_salvaged_data(self, plan: ClusterPlan) -> ClusterPlan:
         """Make the new data from the damaged files of the member in --from, or of the only member."""
-        wanted, names = self.request.source_member, [host.name for host in plan.hosts]
-        if not wanted and len(names) > 1:
+        from_name, names = self.request.source_member, [host.name for host in plan.hosts]
+        if not from_name and len(names) > 1:
             raise Problem("salvage-which", code=USAGE, known=", ".join(names))
-        if wanted and wanted not in names:
-            raise Problem("no-such-member", code=USAGE, name=wanted, known=", ".join(names))
-        host = plan.host_of(wanted or names[0])
+        if from_name and from_name not in names:
+            raise Problem("no-such-member", code=USAGE, name=from_name, known=", ".join(names))
+        host = plan.host_of(from_name or names[0])
         # The fingerprint changes with every write. It is taken first, so that it covers none that the copy lacks.
         files = fingerprint(host)
         path, is_complete = self.salvage(HostWork(host, plan.stamp))
@@ -188,19 +192,19 @@ class RebuildPlanner:
 
     # ---- for every source
 
-    def _refuse_quorum_at_other_urls(self, known: Membership) -> None:
-        """Repeat the caller's `refuse_serving` with the members that it has not asked. They remain endpoints.
+    def _add_endpoints_and_refuse_quorum(self, old_cluster: Membership) -> None:
+        """If the action needs an outage, add the unasked members to the endpoints, and repeat `refuse_serving`.
 
         For example, the only configured endpoint is down, and the other two members still have a quorum.
         """
-        urls = unasked_urls(self.cluster, known.members)
+        urls = unasked_urls(self.cluster, old_cluster.members)
         if urls and self.request.action.needs_outage:
             self.cluster.follow([*self.cluster.client.endpoints, *urls])
             refuse_serving(self.session, self.cluster)
 
-    def _refuse_expired_certificates(self, known: Membership) -> None:
+    def _refuse_expired_certificates(self, old_cluster: Membership) -> None:
         """An expired certificate would explain the outage, and would also stop the new cluster."""
-        members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in known.members]
+        members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in old_cluster.members]
         self.check_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:

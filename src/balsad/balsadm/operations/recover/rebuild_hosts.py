@@ -80,20 +80,20 @@ class HostFinder:
         if roster.in_use and access is not None and access.open_unless_dry_run(roster.in_use):
             roster = take_roster(self.session, self.cluster, gone)
 
-        known = roster.membership if roster.membership.members else fallback
-        if known is None or not known.members:
+        old_cluster = roster.membership if roster.membership.members else fallback
+        if old_cluster is None or not old_cluster.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
-        self._refuse_gone_that_responds(known, roster)
+        self._refuse_gone_that_responds(old_cluster, roster)
         if roster.unexamined:  # hosts that could not be read, each with its failure
             _, first_failure = roster.unexamined[0]
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
         # A fix by hand can drop a server from the member list and leave it running with its data.
-        others = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
-        added = {member.name: member for member in others if member.name not in known.names}
-        members = sorted((*known.members, *added.values()), key=lambda member: member.name)
+        other_servers = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
+        unlisted = {member.name: member for member in other_servers if member.name not in old_cluster.names}
+        members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)
         self._warn_of_unreadable_hosts(roster, members)
-        return FoundMembers(with_defined_members(replace(known, members=tuple(members))), roster)
+        return FoundMembers(with_defined_members(replace(old_cluster, members=tuple(members))), roster)
 
     def _warn_of_unreadable_hosts(self, roster: Roster, members: Sequence[KnownMember]) -> None:
         """Name, once, each host that may hide a further server. The members' own hosts are checked by `find_hosts`."""
@@ -201,9 +201,9 @@ class HostFinder:
         """Return the refusal for hosts that were not reached. It offers --gone, unless only the login has failed."""
         if isinstance(failure, HostUnreachable) and not failure.may_be_lost:
             return failure.as_refusal()
-        listed, retry = ",".join(names), self.output.retry_command
-        problem = HostSilent("host-silent", code=REFUSED, **failure.facts | {"member": listed})
-        return problem.suggest(retry, f"{retry} {command_line(f'--gone={listed}')}")
+        name_list, retry = ",".join(names), self.output.retry_command
+        problem = HostSilent("host-silent", code=REFUSED, **failure.facts | {"member": name_list})
+        return problem.suggest(retry, f"{retry} {command_line(f'--gone={name_list}')}")
 
 
 def _name_of_responder(response: Membership, members: Sequence[KnownMember]) -> str | None:

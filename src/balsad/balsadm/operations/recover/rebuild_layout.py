@@ -58,31 +58,31 @@ class LayoutPlanner:
 
     def plan_hosts(self, found: FoundMembers) -> ClusterPlan:
         """Return a plan that has its members and hosts, but no source yet."""
-        known, request, stamp = found.known, self.request, self.journal.stamp
-        wanted = wanted_members(self.output, known, only=request.only, gone=self.request.action.gone)
-        present = [member for member in known.members if member.name not in self.request.action.gone]
+        old_cluster, request, stamp = found.known, self.request, self.journal.stamp
+        joining_names = wanted_members(self.output, old_cluster, only=request.only, gone=self.request.action.gone)
+        not_gone = [member for member in old_cluster.members if member.name not in self.request.action.gone]
         if request.names_members:  # --members may move them to other addresses or hosts
-            find_host = partial(self.finder.find_host, everyone=present, roster=found.roster)
+            find_host = partial(self.finder.find_host, everyone=not_gone, roster=found.roster)
             hosts, relocation = plan_relocation(
-                self.session, self.output, self.journal, request.ca_keys, present, wanted, find_host
+                self.session, self.output, self.journal, request.ca_keys, not_gone, joining_names, find_host
             )
         else:
-            hosts, relocation = self.finder.find_hosts(present, found.roster), Relocation()
+            hosts, relocation = self.finder.find_hosts(not_gone, found.roster), Relocation()
 
         on_all(hosts, require_mounted)  # before their data is compared: the missing disk may have the newest
         for host in hosts:
             report_data_dir(self.output, host)
-        new_hosts = [host for host in hosts if host.name in wanted]
-        refuse_partitioned(new_hosts)
+        joining_hosts = [host for host in hosts if host.name in joining_names]
+        refuse_partitioned(joining_hosts)
         return ClusterPlan(
             hosts=tuple(hosts),
-            members=tuple(wanted),
-            gone=self._left_behind(known, hosts),
-            relocation=without_force(self.output, relocation, new_hosts),
+            members=tuple(joining_names),
+            gone=self._left_behind(old_cluster, hosts),
+            relocation=without_force(self.output, relocation, joining_hosts),
             stamp=stamp,
             token=f"recovered-{stamp}",
             cluster_id=self.session.recorded_id,
-            known=known.members,
+            known=old_cluster.members,
             origin=request.origin,
             reached=reached_revision(self.session, self.output, self.cluster, request.origin),
         )
@@ -125,17 +125,19 @@ class LayoutPlanner:
         """
         if self.request.action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
             raise quorum_refusal(self.session)
-        fresh = self.finder.detect_members(fallback=planned.known)
-        if (fresh.known.cluster_id, fresh.known.places) != (planned.known.cluster_id, planned.known.places):
+        detected = self.finder.detect_members(fallback=planned.known)
+        if (detected.known.cluster_id, detected.known.places) != (planned.known.cluster_id, planned.known.places):
             raise Problem("plan-changed", code=REFUSED)
         if self.request.action.needs_outage:
             # Raises if members that had restarted empty have accepted writes meanwhile.
-            find_emptied_members(self.session, self.cluster, fresh.roster.responses)
+            find_emptied_members(self.session, self.cluster, detected.roster.responses)
 
-        current = self.plan_hosts(planned)
-        require_silent(self.cluster, current.gone)
+        new_plan = self.plan_hosts(planned)
+        require_silent(self.cluster, new_plan.gone)
         # After another rebuild during the prompt, the prepared db would use that cluster's revisions again.
-        if prepared.has_new_db and current.reached >= prepared.revision:
+        if prepared.has_new_db and new_plan.reached >= prepared.revision:
             raise Problem("plan-changed", code=REFUSED)
-        reached = max(prepared.reached, current.reached)
-        return replace(prepared, hosts=current.hosts, relocation=current.relocation, gone=current.gone, reached=reached)
+        reached = max(prepared.reached, new_plan.reached)
+        return replace(
+            prepared, hosts=new_plan.hosts, relocation=new_plan.relocation, gone=new_plan.gone, reached=reached
+        )

@@ -120,27 +120,29 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def steps(self) -> list[Step]:
         host, plan = self._host, self.plan
-        places = {"member": plan.member}
+        text_fields = {"member": plan.member}
         backup = self.journal.path(BACKUP)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
         back_up = Step(MemberStep.BACK_UP, self._back_up, {"path": backup}, saves=backup)
-        exchange = Step(MemberStep.EXCHANGE if plan.was_listed else MemberStep.ADD, self._exchange, places)
-        make = Step(MemberStep.MAKE, self._make_data, places)
+        exchange = Step(MemberStep.EXCHANGE if plan.was_listed else MemberStep.ADD, self._exchange, text_fields)
+        make = Step(MemberStep.MAKE, self._make_data, text_fields)
         if plan.script_dir:  # the operator stops and starts the member
             write = Step(
                 MemberStep.PRINT,
                 lambda: host.write_files(self._archive, plan.script_dir),
-                places | {"path": plan.script_dir},
+                text_fields | {"path": plan.script_dir},
             )
             return [back_up, replace(exchange, disrupts=disruption), make, write]
 
         steps = [back_up] if self._needs_backup() else []
-        steps.append(Step(MemberStep.STOP, self._stop, places | {"host": host.place}, disruption))
+        steps.append(Step(MemberStep.STOP, self._stop, text_fields | {"host": host.place}, disruption))
         steps += [exchange, make]
-        steps.append(Step(MemberStep.PLACE, self._place, places | {"aside": host.old_data_dir}, starts=(plan.host,)))
+        steps.append(
+            Step(MemberStep.PLACE, self._place, text_fields | {"aside": host.old_data_dir}, starts=(plan.host,))
+        )
         if not plan.was_listed:
-            steps.append(Step(MemberStep.PROMOTE, self._promote, places))
-        steps.append(Step(MemberStep.COMPARE, self._compare, places))
+            steps.append(Step(MemberStep.PROMOTE, self._promote, text_fields))
+        steps.append(Step(MemberStep.COMPARE, self._await_and_clean_up, text_fields))
         return steps
 
     def outcome(self) -> Outcome:
@@ -209,8 +211,8 @@ class ReplaceMember(Operation[MemberPlan]):
         await_data(cluster, self.plan.host, new_id)
         cluster.until("promote", promote, member=self.plan.member)
 
-    def _compare(self) -> None:
-        """Wait until the new member has caught up. The goal then compares its keys."""
+    def _await_and_clean_up(self) -> None:
+        """Wait until the new member has caught up, and clean up after the repair. The goal compares its keys."""
         await_data(self.cluster, self.plan.host, self.plan.new_id)
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5

@@ -115,17 +115,17 @@ class SourceVerifier:
     def _copy_and_restore(self, log: DataPosition) -> VerifiedSource:
         """Copy the member's files, and apply their whole log. The result is kept only if they have not changed."""
         host = next(host for host in self.hosts if host.name == log.name)
-        copy, db = self.journal.path(COPY), self.journal.path(SNAPSHOT)
-        before = placement.fingerprint(host)
+        copy_dir, db = self.journal.path(COPY), self.journal.path(SNAPSHOT)
+        fingerprint_before = placement.fingerprint(host)
         try:
-            HostWork(host, self.journal.stamp).fetch_data_dir(copy)
-            is_unchanged = placement.fingerprint(host) == before
-            uncommitted = db_of(copy, self.journal.path("work"), db)
+            HostWork(host, self.journal.stamp).fetch_data_dir(copy_dir)
+            is_unchanged = placement.fingerprint(host) == fingerprint_before
+            uncommitted = db_of(copy_dir, self.journal.path("work"), db)
         except Problem as problem:
             self._discard_copy()
             if not is_damage(problem):
                 raise
-            raise _DamagedError(str(problem.facts["reason"]).replace(f"{copy}/", "")) from problem
+            raise _DamagedError(str(problem.facts["reason"]).replace(f"{copy_dir}/", "")) from problem
 
         source = VerifiedSource(log=log, data_version=storage_version(db))
         if is_unchanged:

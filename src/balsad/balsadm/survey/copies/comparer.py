@@ -145,17 +145,17 @@ class Comparer:
 
     def _relate_by_keys(self, copy: DataCopy, keys: KeySet | Unknown, screening: Screening) -> DataCopy:
         """Return the copy with its comparison, and with the relation that follows from it."""
-        data, read = self.current.data, self._files_of(copy)
-        comparison = self._compare(keys, read)
+        current_data, copy_files = self.current.data, self._files_of(copy)
+        comparison = self._compare(keys, copy_files)
         if isinstance(comparison, Unknown):
             return self._uncompared(copy, comparison, screening)
-        copy = replace(copy, comparison=comparison, is_leftover=is_leftover(copy, data.now))
-        origin = self.search.origin_of(read.host) if read is not None and copy.is_server else None
-        relation = relate(copy, screening, data, origin)
+        copy = replace(copy, comparison=comparison, is_leftover=is_leftover(copy, current_data.now))
+        origin = self.search.origin_of(copy_files.host) if copy_files is not None and copy.is_server else None
+        relation = relate(copy, screening, current_data, origin)
         shares_no_history = not comparison.is_related
         if shares_no_history and screen.have_peers_started_empty(screening, self.search.facts.members):
             relation = Relation.PREDECESSOR  # the member list shows what `relate` can only infer from file times
-        return replace(copy, relation=relation, is_settled=is_settled(copy, data))
+        return replace(copy, relation=relation, is_settled=is_settled(copy, current_data))
 
     def _compare(self, keys: KeySet | Unknown, read: ReadCopy | None) -> Comparison | Unknown:
         """Compare a copy's keys with the current ones, and also its v2 keys if its files have any."""

@@ -170,8 +170,10 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
 def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
     """Compare the members whose hashes differ. One that has keys of its own is a rival, and is not simply replaced."""
     search = CopySearch(sources, facts, visits)
-    known = {rival.name for rival in facts.rivals}
-    divergent = [member for member in facts.members if member.name in facts.divergent and member.name not in known]
+    rival_names = {rival.name for rival in facts.rivals}
+    divergent = [
+        member for member in facts.members if member.name in facts.divergent and member.name not in rival_names
+    ]
     if not divergent or (current := Current.find(search)) is None:
         return facts
     for member in divergent:

@@ -46,9 +46,11 @@ def _may_have_lost_keys(theirs: Side, screening: Screening) -> bool:
     if theirs.own_v2 and screening.has_unconfirmed_v2:
         return True  # a restore drops all v2 keys, even if it keeps the last v3 write
     if screening.has_other_entries:  # its log has a write that the cluster has never had
+        # A write is known to be lost, so keys with leases count too, as do users and roles.
         return bool(theirs.own or theirs.users or theirs.roles)
     if screening.is_confirmed:  # the cluster has its last write, and so has had all its keys
         return False
+    # No evidence either way: only own keys without a lease count, because the others may have expired.
     return not may_have_only_expired_keys(theirs)
 
 
@@ -59,6 +61,7 @@ def may_have_only_expired_keys(side: Side) -> bool:
 
 def _has_own_changes(copy: DataCopy, theirs: Side) -> bool:
     """Whether a copy of another or a longer history has keys, newer versions, users, roles or deletions of its own."""
+    # This counts more than the hard case does: the cluster cannot be a later state that has undone these changes.
     if any((theirs.own, theirs.own_v2, theirs.further, theirs.users, theirs.roles)):
         return True
     # Undoing a deletion is why people restore, so the deletions in a file do not count.

@@ -49,7 +49,7 @@ class Current(ABC):
         self.search = search
         self.copy = replace(copy, relation=Relation.CURRENT)
         self.hosts = _hosts_with(search, copy)
-        self.data = _describe(search, copy, position, self.hosts)
+        self.data = _read_current_data(search, copy, position, self.hosts)
 
     @staticmethod
     def find(search: CopySearch) -> Current | None:
@@ -169,7 +169,9 @@ def _hosts_with(search: CopySearch, current: DataCopy) -> list[MemberHost]:
     return [host for name, host in sorted(search.hosts.items()) if name in names]
 
 
-def _describe(search: CopySearch, copy: DataCopy, position: DataPosition, hosts: Sequence[MemberHost]) -> CurrentData:
+def _read_current_data(
+    search: CopySearch, copy: DataCopy, position: DataPosition, hosts: Sequence[MemberHost]
+) -> CurrentData:
     """Add what the hosts show: the age of the data, and the copies that were given up for it."""
     data = CurrentData(position=position, now=search.facts.now, needs_new_cluster=needs_new_cluster(search.case))
     if copy.kind is not CopyKind.MEMBER:

@@ -55,7 +55,19 @@ class Relation(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataCopy:
-    """A member, a former member, an old directory, a snapshot or a backup that holds the cluster's data."""
+    """A member, a former member, an old directory, a snapshot or a backup that holds the cluster's data.
+
+    Only `kind` and `name` are always set. Any other field keeps its default until a stage sets it:
+
+        reading its files    `revision`, `written_at`, `mark`, `is_damaged`, and where the files are;
+                             for a snapshot or an old directory, also `is_trusted` and `owner`
+        listing the backups  `revision`, `written_at`, `mark`, `path`, `timeline`, and a provisional `relation`
+        a salvage            `missing_revisions` and a corrected `revision`, or else `is_unusable`
+        the comparison       `relation`; on success `comparison`, `is_settled` and `is_leftover`, or else `unknown`
+        skipping that        `relation` and `is_settled`; or `continued_by`, with that copy's results
+
+    So `is_leftover` and `is_settled` are false for a copy without a sign of a lost write, whatever its age.
+    """
 
     kind: CopyKind
     name: str

@@ -35,19 +35,19 @@ class _Archive(NamedTuple):
 def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitStack) -> None:
     """Unpack the most promising archives, and add them to the search's copies until `scratch` is closed."""
     db_bytes = max((member.size for member in search.facts.responding), default=None)
-    wanted = []
+    candidates = []
     for host, file in search.packed:
         was_declined = current is not None and is_declined(_unopened(file), current)
         if is_worth_opening(file, current, db_bytes):
-            wanted.append(_Archive(host, file, was_declined))
-    wanted.sort(key=lambda archive: _priority(archive.file, current), reverse=True)
+            candidates.append(_Archive(host, file, was_declined))
+    candidates.sort(key=lambda archive: _priority(archive.file, current), reverse=True)
 
     # A declined archive keeps its place. Otherwise, each choice would bring up the next older ones.
-    for place, (host, file, was_declined) in enumerate(wanted):
+    for rank, (host, file, was_declined) in enumerate(candidates):
         name = reading.name_of_path(host, file.path)
         if was_declined:
             continue
-        if place < _OPENED_MAX:
+        if rank < _OPENED_MAX:
             with search.skipping(name):
                 opened = reading.of_packed(host, file, search.peers, scratch)
                 if read := accept_file(search, CopyKind.SNAPSHOT, name, opened):

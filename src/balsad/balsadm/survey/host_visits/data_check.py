@@ -80,16 +80,16 @@ class DataCheck:
         if is_explained or not self.depth.is_thorough or host.pod:
             return evidence
         try:
-            read = self._read_files(evidence, member, host)
+            with_files = self._read_files(evidence, member, host)
         except Problem as problem:
             return replace(evidence, unread_files=unknown_because(self.output.text, problem))
 
-        if read.data_of:  # with another server's data, it never follows the leader
-            return replace(read, data=DataState.OUTDATED)
-        if self._is_stuck_without_wal(read, member):
-            return read
+        if with_files.data_of:  # with another server's data, it never follows the leader
+            return replace(with_files, data=DataState.OUTDATED)
+        if self._is_stuck_without_wal(with_files, member):
+            return with_files
         # Keep the revision and the index, but no verdict: the files may have changed while they were read.
-        return replace(read, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
+        return replace(with_files, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
 
     def _is_stuck_without_wal(self, evidence: HostEvidence, member: MemberFacts) -> bool:
         """Whether a process without a WAL cannot get one. It tries to join, which needs a quorum and no old keys."""

@@ -132,7 +132,9 @@ class HostExaminer:
     def _examine_serving(self, installation: Installation) -> Visit:
         """Look for the faults that a member does not show until its next start or its next large write."""
         host = installation.host
-        visit = Visit(evidence=replace(_read_settings(installation), is_running=True), installation=installation)
+        visit = Visit(
+            evidence=replace(_read_settings_and_mounts(installation), is_running=True), installation=installation
+        )
         reads_files = self.depth.is_thorough and not host.pod and installation.server is not None
         if not reads_files:
             return visit
@@ -154,11 +156,11 @@ class HostExaminer:
         if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         basics = replace(
-            with_diagnosis(_read_settings(installation), diagnosis),
+            with_diagnosis(_read_settings_and_mounts(installation), diagnosis),
             is_running=has_live_process(member, installation, diagnosis),
         )
 
-        is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings` finds
+        is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings_and_mounts` finds
         if is_unmounted:  # the files at the mount point are not the member's data
             return _visit_with_log(installation, basics, diagnosis)
         if not host.pod and (mark := read_wrong_keys(host)):
@@ -227,7 +229,7 @@ def _unmanaged(installation: Installation) -> Visit:
     return Visit(evidence=evidence, installation=installation, start=start_command(installer, host))
 
 
-def _read_settings(installation: Installation) -> HostEvidence:
+def _read_settings_and_mounts(installation: Installation) -> HostEvidence:
     """Begin the evidence for a confirmed installation: its settings, and whether its disk is mounted."""
     host, server = installation.host, installation.server
     evidence = HostEvidence(

@@ -96,9 +96,9 @@ def read_state(view: View) -> StoredState:
     rows = [(bytes(name), bytes(value)) for name, value in (*users, *roles)]
     # The revision stands in for the rows that were not read.
     has_unread_rows = len(users) == ROWS_MAX or len(roles) == ROWS_MAX
-    rest = revision if has_unread_rows else 0
+    unread_marker = revision if has_unread_rows else 0
     return StoredState(
-        auth=StateMark(auth_revision=revision, auth_digest=_digest([is_enabled, rest, rows])),
+        auth=StateMark(auth_revision=revision, auth_digest=_digest([is_enabled, unread_marker, rows])),
         lease_ids=frozenset(int.from_bytes(key, signed=True) for key, _ in leases),
         has_many_leases=len(leases) == _LEASE_ROWS_MAX,
     )

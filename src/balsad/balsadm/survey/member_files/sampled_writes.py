@@ -186,9 +186,9 @@ def _decode_write(row: bytes, value: bytes) -> KeyValue:
 
 def summarize(sample: Sample, matches: Mapping[bytes, Match]) -> Sampled:
     """Combine the verdicts on the rows of a sample."""
-    last = [match for row, match in matches.items() if sample.writes[row].mod_revision == sample.revision]
+    at_last_revision = [match for row, match in matches.items() if sample.writes[row].mod_revision == sample.revision]
     match = combine(matches.values())
-    return Sampled(match, has_last_write=match is Match.SAME and Match.SAME in last)
+    return Sampled(match, has_last_write=match is Match.SAME and Match.SAME in at_last_revision)
 
 
 def look_up_or_fail(sample: Sample, host: MemberHost, path: str = "") -> Sampled:

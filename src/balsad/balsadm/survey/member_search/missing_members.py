@@ -58,16 +58,16 @@ def find_missing_members(session: ClusterSession, members: Sequence[MemberStatus
     if not may_have_lost_members:
         return None
 
-    dead_endpoints = _leading_nowhere(session, extra_endpoints, members)
-    missing = _name_missing(removed, extra_names, dead_endpoints)
-    if not missing:
+    dead_endpoints = _probe_for_dead_endpoints(session, extra_endpoints, members)
+    missing_names = _name_missing(removed, extra_names, dead_endpoints)
+    if not missing_names:
         return None
     # The finding offers two ways out: add the first member again, or keep only the working endpoints in the file.
     # Without a record, the operator must fill in NAME and URL.
     name, peer_url = (removed[0].name, removed[0].peer_urls[0]) if removed else ("NAME", "URL")
     remedy = RecoverMember(name, peer_url).line
     kept = [url for url in config.endpoints if url not in dead_endpoints] or [member.endpoint for member in members]
-    facts = {"members": ", ".join(missing), "path": config.path, "endpoints": json.dumps(kept)}
+    facts = {"members": ", ".join(missing_names), "path": config.path, "endpoints": json.dumps(kept)}
     return Finding(id="members-missing", about=config.name, severity="error", remedy=remedy, facts=facts)
 
 
@@ -91,7 +91,9 @@ def _is_unrecorded_single(recorded: Sequence[Membership], current: Membership) -
     return True
 
 
-def _leading_nowhere(session: ClusterSession, endpoints: Sequence[str], members: Sequence[MemberStatus]) -> list[str]:
+def _probe_for_dead_endpoints(
+    session: ClusterSession, endpoints: Sequence[str], members: Sequence[MemberStatus]
+) -> list[str]:
     """Select the endpoints at which no member responds. A load balancer leads to one without being advertised."""
     selected = []
     for url, report in session.call(ask_servers(session.client, endpoints)).items():

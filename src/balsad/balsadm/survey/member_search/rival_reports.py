@@ -46,8 +46,8 @@ def with_reports(facts: Facts, reports: Sequence[ServerReport], related: Sequenc
         if (displaced := _displaced_member(report, facts)) is not None:
             stranger = Stranger(name=report.own_entry.name, cluster_id=f"{report.id.cluster_id:x}")
             members[facts.members.index(displaced)] = replace(displaced, stranger=stranger)
-    for known in facts.rivals:  # those that were found earlier stay as they are
-        rivals[known.name] = known
+    for earlier in facts.rivals:  # those that were found earlier stay as they are
+        rivals[earlier.name] = earlier
     return replace(facts, members=tuple(members), rivals=tuple(rivals.values()))
 
 

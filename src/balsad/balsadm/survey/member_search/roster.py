@@ -75,25 +75,26 @@ def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collectio
 def _search_members(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:
     """Ask the servers and, unless a quorum confirms their list, the hosts. Returns None if no member is found."""
     evidence = search.evidence
-    search.ask_servers()
-    listed = newest_list(evidence)
-    if search.is_confirmed_by_quorum(listed):
-        return _build_roster(evidence, replace(listed, members=only_named(listed.members)))
+    search.ask_servers()  # adds the servers' lists to `evidence`
+    newest = newest_list(evidence)
+    if search.is_confirmed_by_quorum(newest):
+        return _build_roster(evidence, replace(newest, members=only_named(newest.members)))
 
-    search.visit_hosts()
-    listed = newest_list(evidence)
-    members = with_recorded_members(evidence, listed, started_members(evidence, listed))
-    if not members:
+    search.visit_hosts()  # adds the lists in the hosts' files, so the newest list must be selected again
+    newest = newest_list(evidence)
+    started_or_recorded = with_recorded_members(evidence, newest, started_members(evidence, newest))
+    if not started_or_recorded:
         return None
-    membership = replace(listed if listed.members else evidence.record, members=tuple(members))
-    voters = [member for member in listed.members if not member.is_learner]
+    # The cluster ID and the index come from the newest list or, if that is empty, from the record.
+    completed_list = replace(newest if newest.members else evidence.record, members=tuple(started_or_recorded))
+    voters = [member for member in newest.members if not member.is_learner]
     nameless_voters = [voter for voter in voters if not voter.name]
-    unexamined = find_unexamined_hosts(session, evidence, listed, members)
+    unexamined = find_unexamined_hosts(session, evidence, newest, started_or_recorded)
     return replace(
-        _build_roster(evidence, membership),
-        unstarted=[member for member in nameless_voters if not is_among(member, members)],
+        _build_roster(evidence, completed_list),
+        unstarted=[member for member in nameless_voters if not is_among(member, started_or_recorded)],
         unexamined=[(lead, problem) for lead, problem in unexamined if lead.name not in gone],
-        declared_gone=find_declared_gone(evidence, listed, gone),
+        declared_gone=find_declared_gone(evidence, newest, gone),
     )
 
 

@@ -57,12 +57,12 @@ def probe_known(
     session: ClusterSession, known: Membership, failure: Problem
 ) -> tuple[list[MemberStatus], Problem | None]:
     """Probe these members at their own addresses. Returns them, and `failure` unless one has supplied the list."""
-    listed = []
+    entries = []
     for number, member in enumerate(known.members, 1):
         # Verdicts are kept by ID, and settings have none. No real ID is negative.
-        listed.append(_as_list_entry(_with_endpoint(member, session.connection.endpoints), substitute_id=-number))
+        entries.append(_as_list_entry(_with_endpoint(member, session.connection.endpoints), substitute_id=-number))
     cluster_id = int(known.cluster_id or "0", 16)
-    statuses = session.call(probe_members(session.client, listed, cluster_id, session.timeout_s))
+    statuses = session.call(probe_members(session.client, entries, cluster_id, session.timeout_s))
 
     responding_urls = [status.endpoint for status in statuses if status.is_alive]
     if responding_urls and failure.code != USAGE:  # other endpoints do not correct the operator's settings

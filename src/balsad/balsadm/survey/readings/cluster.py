@@ -432,7 +432,7 @@ def members_of(statuses: Sequence[MemberStatus]) -> tuple[MemberFacts, ...]:
 
 def _member(probed: MemberStatus) -> MemberFacts:
     member, status = probed.member, probed.status
-    known = MemberFacts(
+    without_status = MemberFacts(
         name=probed.name,
         id=f"{max(0, member.ID):x}",
         client_urls=tuple(member.clientURLs),
@@ -442,9 +442,9 @@ def _member(probed: MemberStatus) -> MemberFacts:
         health=probed.health,
     )
     if status is None:
-        return known
+        return without_status
     return replace(
-        known,
+        without_status,
         error="",
         endpoint=probed.endpoint,
         role=probed.role,

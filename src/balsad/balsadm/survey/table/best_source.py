@@ -41,7 +41,7 @@ def named_source(case: Case) -> Iterator[Situation]:
     """Restore what `--from` names, unless that is a survivor."""
     source = case.answers.source
     if source and source not in names_of(case.having(*INTACT)):
-        yield repaired_by(_new_cluster(case, source), SituationId.RESTORE)
+        yield repaired_by(_rebuild_action(case, source), SituationId.RESTORE)
 
 
 def best_copy(case: Case) -> Iterator[Situation]:
@@ -49,12 +49,12 @@ def best_copy(case: Case) -> Iterator[Situation]:
     copies = ranked_sources(case)
     if not copies:
         return
-    best, survivors = copies[0], names_of(case.having(*INTACT))
-    if is_survivor(best) or case.answers.source in survivors:
+    top_ranked, survivors = copies[0], names_of(case.having(*INTACT))
+    if is_survivor(top_ranked) or case.answers.source in survivors:
         replaced = names_of(case.having(Condition.WITHOUT_DATA) + case.lost)
         situation = repaired_by(_from_survivors(case), SituationId.MAJORITY_WITHOUT_DATA, *replaced)
-    elif best.is_trusted:
-        situation = replace(_from_other_copy(case, best), otherwise=_second_choice(case, copies))
+    elif top_ranked.is_trusted:
+        situation = replace(_from_other_copy(case, top_ranked), otherwise=_second_choice(case, copies))
     else:  # another user could have written this file, so it is only shown
         situation = _ask_for_file(case)
 
@@ -62,7 +62,7 @@ def best_copy(case: Case) -> Iterator[Situation]:
     has_alternatives = len(copies) > 1 and not all(map(is_survivor, copies))
     if situation.action is None or has_alternatives:
         situation = replace(situation, copies=tuple(copies))
-    chosen = next((copy for copy in filter(is_survivor, copies) if copy.name == case.answers.source), best)
+    chosen = next((copy for copy in filter(is_survivor, copies) if copy.name == case.answers.source), top_ranked)
     yield situation.with_facts(survivors=", ".join(survivors), source=chosen.name, revision=chosen.revision)
 
 
@@ -89,7 +89,7 @@ def _from_other_copy(case: Case, best: DataCopy) -> Situation:
         # What was only found on a host is never restored without the operator's choice.
         command = recover_with("--from", best.name, *gone_flag(case.lost))
         return Situation(SituationId.FOUND_COPY, command=command, question=Question.SOURCE)
-    action = _new_cluster(case, best.name)
+    action = _rebuild_action(case, best.name)
     if case.having(*INTACT):
         return repaired_by(action, SituationId.MORE_ELSEWHERE)
     if best.kind is CopyKind.BACKUP:
@@ -105,7 +105,7 @@ def _ask_for_file(case: Case) -> Situation:
     return Situation(SituationId.NO_DATA, command=command, otherwise=otherwise, question=Question.SOURCE)
 
 
-def _new_cluster(case: Case, source: str) -> Rebuild:
+def _rebuild_action(case: Case, source: str) -> Rebuild:
     servers = [copy for copy in case.facts.copies if copy.name == source and copy.is_server]
     action = rebuild_from(case, source, RecoverQuorum)
     return replace(action, gone=names_of(case.lost), members=reunited_members(case.facts, servers))

@@ -159,10 +159,10 @@ def _first_to_start(case: Case) -> list[MemberFacts]:
         return startable
 
     voters = [member for member in [*running, *startable] if not member.is_learner]
-    known = [member for member in voters if member.name in log_ends]
-    longest = [member for member in known if log_ends[member.name] == max(log_ends.values())]
-    shorter = [member for member in known if member not in longest]
-    unreadable = [member for member in voters if member not in known and member.host.unread_files is not None]
+    measured = [member for member in voters if member.name in log_ends]
+    longest = [member for member in measured if log_ends[member.name] == max(log_ends.values())]
+    shorter = [member for member in measured if member not in longest]
+    unreadable = [member for member in voters if member not in measured and member.host.unread_files is not None]
 
     # An unreadable log may be the shortest or the longest, so only one of the longest known logs is exempt then.
     maybe_behind = [*unreadable, *longest[1:], *shorter] if unreadable else shorter

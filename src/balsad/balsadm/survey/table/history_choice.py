@@ -72,11 +72,11 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
         return None
 
     choice = _plain_choice(ours, others, is_ours_first=is_ours_first)
-    keep = recover_with("--from", ours.name)
+    keep_ours = recover_with("--from", ours.name)
 
     if theirs.unknown is not None:
-        read = _command_to_read(facts, theirs, needs_login=theirs.unknown.needs_login)
-        choice = replace(choice, id=SituationId.UNCOMPARED, command=read, otherwise=keep)
+        read_theirs = _command_to_read(facts, theirs, needs_login=theirs.unknown.needs_login)
+        choice = replace(choice, id=SituationId.UNCOMPARED, command=read_theirs, otherwise=keep_ours)
         return choice.with_facts(reason=theirs.unknown.reason)
 
     if theirs.comparison is None and not facts.are_copies_read:
@@ -85,7 +85,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
     if _can_merge(theirs) and facts.has_quorum:
         merge = command_line("balsadm", "restore", theirs.name, "--merge")
         go_back = recover_with("--from", theirs.name, "--dry-run")
-        choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep, way_back=go_back)
+        choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep_ours, way_back=go_back)
         return choice.with_facts(variant="merge")
 
     if is_ours_first and _is_one_replaceable_member(facts, others):

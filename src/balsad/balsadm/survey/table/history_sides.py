@@ -35,7 +35,7 @@ def competing_copies(case: Case) -> list[DataCopy]:
     if not copies and case.answers.source in names_of(facts.members):
         for member in facts.divergent_members:
             copies[member.name] = member_copy(facts, member)
-    return sorted(ranked(copies.values()), key=_urgency)
+    return sorted(ranked(copies.values()), key=_failed_comparison_order)
 
 
 def _competes(case: Case, copy: DataCopy) -> bool:
@@ -47,7 +47,7 @@ def _competes(case: Case, copy: DataCopy) -> bool:
     return copy.is_server and not copy.is_damaged
 
 
-def _urgency(copy: DataCopy) -> int:
+def _failed_comparison_order(copy: DataCopy) -> int:
     """The sort key that moves the copies whose comparison has failed to the front or to the end."""
     if copy.unknown is None:
         return 0

@@ -51,19 +51,19 @@ def with_samples(
 
     A member is *confirmed* if its sample gives no reason to compare all its keys, which would cost a transfer.
     """
-    samples, confirmed = {}, set()
+    verdicts, confirmed = {}, set()
     for host, position in zip(hosts, positions, strict=True):
         if kept.needs_samples(position):
             # The logs leave its history open, so the sample must prove it.
-            sampled = compare(read_sample(host))
-            samples[position.name] = sampled.match
-            if sampled.has_last_write:
+            lookup = compare(read_sample(host))
+            verdicts[position.name] = lookup.match
+            if lookup.has_last_write:
                 confirmed.add(position.name)
         elif position.has_applied_writes and not kept.is_source(position):
             # The logs already show what it loses. The sample only checks that its db file fits them.
             if _can_rely_on_logs(position, read_sample(host), compare):
                 confirmed.add(position.name)
-    return replace(kept, samples=samples, confirmed=frozenset(confirmed))
+    return replace(kept, samples=verdicts, confirmed=frozenset(confirmed))
 
 
 def _can_rely_on_logs(position: DataPosition, sample: Sample, compare: Callable[[Sample], Sampled]) -> bool:
@@ -168,8 +168,8 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
     alive = [member for member in others if member.is_alive]
     # A member that has served a read has all committed writes, so the lowest of their revisions counts.
     # One with a higher revision may have a history of its own, which the leader does not send.
-    current = [member.revision for member in alive if member.probe is not None and member.probe.served]
-    revision = min(current) if current else max(member.revision for member in alive)
+    served_revisions = [member.revision for member in alive if member.probe is not None and member.probe.served]
+    revision = min(served_revisions) if served_revisions else max(member.revision for member in alive)
     kept = KeptCluster(
         cluster_id=others[0].cluster_id,
         index=max(member.status.raftIndex for member in alive if member.status is not None),
