@@ -25,7 +25,9 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.operations.recover import rebuild_goal
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.client.maintenance import Maintenance
 from balsad.client.sync import Client
+from balsad.errors import PermissionDeniedError
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
 from tests.integration.server.core.test_interop_corruption import tamper
@@ -481,6 +483,9 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
     def fail(*_):
         raise OSError("No space left on device")
 
+    async def refuse(*_, **__):
+        raise PermissionDeniedError
+
     odd = next(host for host in cluster.hosts if host is not cluster.leader())
     with Client([odd.client_url], timeout=60) as client:
         for number in range(81):  # samples see only the first and the last writes
@@ -491,6 +496,11 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
     cluster.wait()
     monkeypatch.setattr(displaced_keys, "read_live_keys", fail)
 
+    plan = run(f"recover member {odd.name} --dry-run")["result"]
+
+    assert plan["lost_writes"]["unexamined"] == [odd.name], plan
+
+    monkeypatch.setattr(Maintenance, "hash_kv", refuse)  # hashes that cannot be read are not equal
     plan = run(f"recover member {odd.name} --dry-run")["result"]
 
     assert plan["lost_writes"]["unexamined"] == [odd.name], plan

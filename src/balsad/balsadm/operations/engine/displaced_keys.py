@@ -6,11 +6,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem, reason
-from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine.same_keys import have_equal_hashes
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -19,7 +20,7 @@ from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
-from balsad.errors import CompactedError, RequestError
+from balsad.errors import RequestError
 
 
 def compare_displaced(
@@ -31,16 +32,16 @@ def compare_displaced(
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
 ) -> tuple[tuple[KeyLoss, ...], list[str]]:
-    """Return the lost keys, and the members whose keys could not be read although the hashes differ.
+    """Return the lost keys, and the members whose keys could not be read while the hashes differ or are unknown.
 
     For any other member with unreadable keys, the statement rests on its log and on samples.
     """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
     seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
-    hashes_differ = seems_complete and _have_different_hashes(cluster)
+    may_diverge = seems_complete and not have_equal_hashes(cluster)
     losses, unread = [], []
-    for group in groups_to_compare(kept, positions, running, hashes_differ=hashes_differ):
+    for group in groups_to_compare(kept, positions, running, hashes_differ=may_diverge):
         first, host = group[0], host_of[group[0].name]
         needs_log = kept.lacks(first) is not None or kept.history(first) is Match.UNKNOWN
         output.status("copy.compares", name=first.name)
@@ -52,10 +53,10 @@ def compare_displaced(
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
             output.say("key-loss.unknown", members=members, reason=_explain(output, error))
-            if hashes_differ:
+            if may_diverge:
                 unread.append(first.name)
         else:
-            losses.append(describe_loss(kept, group, comparison, is_corrupt=hashes_differ and first in running))
+            losses.append(describe_loss(kept, group, comparison, is_corrupt=may_diverge and first in running))
     return tuple(losses), unread
 
 
@@ -79,22 +80,6 @@ def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
         with suppress(RequestError):
             return cluster.at(url, read_live_keys)
     return None
-
-
-def _have_different_hashes(cluster: ClusterClient, attempts: int = 3) -> bool:
-    """A sign of a break among running members: equal logs do not prove equal data."""
-    members = [member for member in cluster.probe_if_up() if member.is_alive and not member.member.isLearner]
-    if len(members) < 2:
-        return False
-    revision, endpoints = min(member.revision for member in members), [member.endpoint for member in members]
-    try:
-        hashes = cluster.at_each(endpoints, lambda client: client.maintenance.hash_kv(revision, timeout=LONG_S))
-    except CompactedError:  # the members have a later revision by now
-        return attempts > 1 and _have_different_hashes(cluster, attempts - 1)
-    except RequestError:  # a missing permission is no sign
-        return False
-    compactions = {response.compact_revision for response in hashes}
-    return len({(response.compact_revision, response.hash) for response in hashes}) > len(compactions)
 
 
 def _explain(output: Output, error: Problem | OSError | RequestError) -> str:

@@ -31,6 +31,8 @@ from balsad.server.storage import schema
 
 _QUIET_S: Final = 5.0
 """Time to wait for a write, which makes hashes comparable."""
+_HASH_ATTEMPTS: Final = 3
+"""A compaction during an attempt makes its hashes incomparable."""
 _PAGE_KEYS_MAX: Final = 20_000
 _PAGE_BYTES: Final = 32 << 20
 """Pages are large, because etcd counts all remaining keys for each of them."""
@@ -91,6 +93,21 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
     if comparison.differing:
         name = comparison.differing[0]
         raise OtherKeys(name, comparison.leader, comparison.revision)
+
+
+def have_equal_hashes(cluster: ClusterClient) -> bool:
+    """Whether the running voters are seen to have the same keys. False also if their hashes cannot be compared."""
+    for _ in range(_HASH_ATTEMPTS):
+        voters = [member for member in cluster.probe_if_up() if member.is_alive and not member.member.isLearner]
+        if len(voters) < 2:
+            return True
+        try:
+            hashes = _comparable_hashes(cluster, voters, min(member.revision for member in voters))
+        except RequestError:
+            return False
+        if hashes is not None:
+            return len(set(hashes.values)) == 1
+    return False
 
 
 def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], path: str, revision: int) -> bool:
