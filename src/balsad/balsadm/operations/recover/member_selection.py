@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.model.release import numbers
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.recover.member_plan import NOT_LISTED
@@ -50,24 +51,20 @@ def is_nameless_at(member: MemberStatus, peer_url: str) -> bool:
 
 
 def _require_addable(name: str, peers: Sequence[MemberStatus]) -> None:
-    """Refuse to remove a member that etcd would not add again, because a second voter is down."""
-    silent = [peer for peer in peers if not gate.is_in_quorum(peer) and not peer.member.isLearner]
-    versions = [peer.status.version for peer in peers if peer.status is not None]
-    strict_versions = [version for version in versions if _adds_only_if_all_respond(version)]
-    if not silent or not strict_versions:
+    """Refuse to remove a member that etcd might not add again, because a second voter is down."""
+    down = [peer for peer in peers if not gate.is_in_quorum(peer) and not peer.member.isLearner]
+    if not down:
         return
-    other = silent[0]
+    other = down[0]
     url = other.member.peerURLs[0]
-    raise Problem(
-        "second-member-silent",
-        code=REFUSED,
-        name=name,
-        url=url,
-        version=strict_versions[0],
-        other=other.name,
-        other_id=f"{other.member.ID:x}",
-        command=RecoverMember(other.name, url).line,
-    )
+    facts = {"name": name, "url": url, "other": other.name, "other_id": f"{other.member.ID:x}"}
+    facts["command"] = RecoverMember(other.name, url).line
+    # Any member that responds may get the request to add it.
+    for version in [peer.status.version for peer in peers if peer.status is not None]:
+        if not re.match(r"v?\d+\.\d+", version):
+            raise Problem("second-member-unknown-version", code=REFUSED, version=version, **facts)
+        if _adds_only_if_all_respond(version):
+            raise Problem("second-member-silent", code=REFUSED, version=version, **facts)
 
 
 def _adds_only_if_all_respond(version: str) -> bool:
@@ -75,7 +72,5 @@ def _adds_only_if_all_respond(version: str) -> bool:
 
     Source: etcd mayAddMember, for which a majority is enough from 3.5.30 and 3.6.11 on.
     """
-    numbers = tuple(map(int, re.findall(r"\d+", version)))
-    if not numbers:
-        return False
-    return numbers < (3, 5, 30) or (3, 6) <= numbers < (3, 6, 11)
+    release = numbers(version)
+    return release < (3, 5, 30) or (3, 6) <= release < (3, 6, 11)

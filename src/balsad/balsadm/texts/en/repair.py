@@ -89,6 +89,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.only-member": "{name} is the only member, so there is no other member to copy from. To find the best copy of its data: balsadm recover",
     "problem.quorum-would-be-lost": "Without {name} the other members have no quorum; nothing was changed. Other members that are not healthy: {silent}. Only if the cluster has lost its quorum for good: balsadm recover quorum",
     "problem.second-member-silent": "{other} does not respond, and etcd {version} cannot add a member while another is down, so {name} was not changed. Start {other}. If it is lost, run `{etcdctl} member remove {other_id}`, then this command, then `{command}`",
+    "problem.second-member-unknown-version": "{other} does not respond, and the unknown etcd version '{version}' may refuse to add a member while another is down, so {name} was not changed. Start {other}. If it is lost, run `{etcdctl} member remove {other_id}`, then this command, then `{command}`",
     "problem.host-of-another": "The etcd with data in {path} on {host} is {other}, not {member}; nothing was changed. Check `ssh` and `data-dir` of {member} under [clusters.NAME.hosts] in the cluster file.",
     "problem.address-of-another": "{name} cannot use {url}, which is the peer URL of {other}. Nothing was changed.",
     "problem.no-ssh": "Cannot run ssh to reach {host}: {reason}.",

@@ -89,6 +89,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.only-member": "{name} 是唯一的成员，没有其他成员可供复制。要查找其数据的最佳副本：balsadm recover",
     "problem.quorum-would-be-lost": "没有 {name}，其余成员不构成多数派，未做任何更改。其他不健康的成员：{silent}。仅当集群已永久失去多数派时：balsadm recover quorum",
     "problem.second-member-silent": "{other} 无响应，而 etcd {version} 在有成员宕机时无法添加成员，因此未更改 {name}。请启动 {other}。如果它已无法恢复，请依次运行 `{etcdctl} member remove {other_id}`、本命令和 `{command}`",
+    "problem.second-member-unknown-version": "{other} 无响应，而未知的 etcd 版本 '{version}' 在有成员宕机时可能拒绝添加成员，因此未更改 {name}。请启动 {other}。如果它已无法恢复，请依次运行 `{etcdctl} member remove {other_id}`、本命令和 `{command}`",
     "problem.host-of-another": "{host} 上数据位于 {path} 的 etcd 是 {other}，不是 {member}，未做任何更改。请检查集群文件 [clusters.NAME.hosts] 下 {member} 的 `ssh` 和 `data-dir`。",
     "problem.address-of-another": "{url} 是 {other} 的 peer URL，{name} 不能使用。未做任何更改。",
     "problem.no-ssh": "无法运行 ssh 连接 {host}：{reason}。",

@@ -66,6 +66,13 @@ def test_a_member_is_not_removed_where_etcd_would_not_add_it_again(old: str, new
         find_member(members(5, 4, 5, version=old), "m4")
 
 
+@pytest.mark.parametrize("version", ["", "unknown", "git-9f3a"])
+def test_an_unknown_release_is_not_trusted_to_add_a_member_while_another_is_down(version: str) -> None:
+    assert find_member(members(5, 4, version=version), "m4")
+    with pytest.raises(Problem, match=r"second-member-unknown-version.*other=m5"):
+        find_member(members(5, 4, 5, version=version), "m4")
+
+
 def test_a_member_that_responds_but_is_cut_off_does_not_count_for_the_quorum() -> None:
     seen = members(3)
     seen[1].health = Health.PARTITIONED
