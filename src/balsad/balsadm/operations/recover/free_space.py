@@ -138,6 +138,9 @@ class FreeSpace(Operation[SpacePlan]):
     def _defragment(self) -> SpacePlan:
         """Defragment one member at a time, the leader last. Each must catch up before the next begins."""
         voters = self._voters()
+        # An interrupted run may have shrunk the files already. The baseline has their sizes before the operation.
+        former_sizes = [self.runtime.baseline.db_bytes.get(voter.name, 0) for voter in voters]
+        size_before = max([_largest_db_bytes(voters), *former_sizes])
         for voter in sorted(voters, key=lambda voter: voter.role == "leader"):
             part = f"defragment:{voter.member.ID:x}"
             if part in self.journal.done:  # before an interruption
@@ -150,7 +153,7 @@ class FreeSpace(Operation[SpacePlan]):
             self._defragment_member(voter)
             self.cluster.caught_up(voter.member.ID, voter.name)
             self.journal.write(part, StepState.DONE)
-        return replace(self.plan, size_before=_largest_db_bytes(voters), size_after=_largest_db_bytes(self._voters()))
+        return replace(self.plan, size_before=size_before, size_after=_largest_db_bytes(self._voters()))
 
     def _defragment_member(self, voter: MemberStatus) -> None:
         """Defragment a member if its disk has room, and leave no temporary file after a failure."""

@@ -38,7 +38,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, StepState, facts_of
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
@@ -234,7 +234,8 @@ class NewCluster(Operation[ClusterPlan]):
         cluster = self.cluster
         members = await_new_cluster(cluster, self.plan)
         # The source has brought its alarms along. All members have its keys, so this one would only refuse every write.
-        was_corrupt = cluster.has_alarm("CORRUPT")
+        if cluster.has_alarm("CORRUPT"):  # recorded first, because a resumed run would no longer see it
+            self.journal.write(RebuildStep.COMPARE, StepState.BEGUN, **facts_of(replace(self.plan, was_corrupt=True)))
         cluster.clear_alarm("CORRUPT")
         self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, program.ARCHIVE, *map(archive_name, self.plan.members))
-        return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}", was_corrupt=was_corrupt)
+        return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}")

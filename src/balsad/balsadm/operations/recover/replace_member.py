@@ -173,9 +173,9 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _stop(self) -> None:
         """Stop the member. A pod's disk space can be checked only now, which is still before its removal."""
-        was_in_use = supervisor_of(self.plan.host).has_files_in_use()
         self._host.stop()
-        if was_in_use and (leader := self.cluster.leader().status) is not None:
+        is_checked_by_planner = supervisor_of(self.plan.host).is_data_reachable_while_running
+        if not is_checked_by_planner and (leader := self.cluster.leader().status) is not None:
             self._host.require_space(leader.dbSize)
 
     def _exchange(self) -> MemberPlan:
