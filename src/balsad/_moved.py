@@ -381,7 +381,11 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
             "find_member": "operations.recover.member_selection:find_member",
             "reinstall_commands": "operations.recover.member_plan:reinstall_commands",
         },
-        "operations.recover.survivors": {"read_survivor": "survey.member_files.positions:read_log_end"},
+        "operations.recover.survivors": {
+            "read_survivor": "survey.member_files.positions:read_log_end",
+            "choose": "operations.recover.survivors:choose_survivor",
+            "db_of": "operations.recover.survivors:apply_whole_log",
+        },
     }.items()
 }
 """A module that still has its released path -> old name -> `module:name`. Resolved on first use."""

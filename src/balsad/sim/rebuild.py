@@ -10,7 +10,7 @@ import random
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from balsad.balsadm.operations.recover.survivors import choose, commit_whole_log
+from balsad.balsadm.operations.recover.survivors import choose_survivor, commit_whole_log
 from balsad.balsadm.survey.member_files.positions import read_log_end
 from balsad.server.storage import DataDir
 from balsad.sim.disk import SimDisk
@@ -30,7 +30,7 @@ def rebuild(world: World, rnd: random.Random) -> None:
         machine.volume.heal()
         disks[machine.name] = SimDisk(machine.volume, process, rnd)
     survivors = rnd.sample(machines, len(machines) // 2 + 1)
-    chosen = choose(
+    chosen = choose_survivor(
         [
             read_log_end(disks[survivor.name], survivor.name, DataDir(survivor.config.data_dir).wal)
             for survivor in survivors

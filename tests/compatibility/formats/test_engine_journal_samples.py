@@ -93,7 +93,7 @@ def test_the_plan_of_a_restore_has_its_origin_and_the_revision_to_exceed(tmp_pat
 
     plan = plan_of(ClusterPlan, Journal(str(tmp_path)).read())
 
-    assert (plan.origin, plan.reached) == (RestoreOrigin(backup="20261227T060547Z", revision=3), 2_000_000_010)
+    assert (plan.origin, plan.old_revision_min) == (RestoreOrigin(backup="20261227T060547Z", revision=3), 2_000_000_010)
 
 
 def test_an_origin_keeps_the_options_of_its_target() -> None:
@@ -222,7 +222,7 @@ def test_a_rebuild_records_which_keys_of_both_apis_it_keeps_and_loses(tmp_path: 
     lost = of_plain(LostWrites, operation.journal.facts["lost_writes"])
     (keys,) = lost.keys
 
-    assert operation.plan.keeps_v2
+    assert operation.plan.keeps_all_v2_keys
     assert [(loss.member, loss.count, loss.prefixes) for loss in lost.v2] == [("m1", 1, ("/later",))]
     assert of_plain(LostWrites, {"v2": [{"member": "m3", "count": None, "prefixes": []}]}).v2[0].count is None
     assert (keys.own.names, keys.deleted.names, keys.can_be_merged) == (("/orders/1",), ("/jobs/1",), True)

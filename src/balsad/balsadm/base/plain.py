@@ -5,15 +5,33 @@ from __future__ import annotations
 import types
 import typing
 from collections.abc import Mapping, Sequence
-from dataclasses import MISSING, asdict, fields, is_dataclass
+from dataclasses import MISSING, Field, fields, is_dataclass
 from functools import cache
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
+STORED_AS: Final = "stored_as"
+"""With `field(metadata={STORED_AS: KEY})`, a field can be renamed and still keep its key in stored files."""
 
 
 def to_plain(value: Any) -> dict[str, Any]:
-    return asdict(value)
+    return {_key_of(field): _plain_value(getattr(value, field.name)) for field in fields(value)}
+
+
+def _key_of(field: Field[Any]) -> str:
+    return str(field.metadata.get(STORED_AS, field.name))
+
+
+def _plain_value(value: Any) -> Any:
+    if is_dataclass(value):
+        return to_plain(value)
+    if isinstance(value, dict):
+        return {key: _plain_value(item) for key, item in value.items()}
+    if isinstance(value, list):
+        return [_plain_value(item) for item in value]
+    if isinstance(value, tuple):
+        return tuple(_plain_value(item) for item in value)
+    return value
 
 
 def of_plain(kind: type[T], value: object) -> T:
@@ -41,7 +59,10 @@ def _convert(kind: Any, value: Any) -> Any:
         return value
     kinds, needed = _fields(typing.cast(type, kind))
     present = value.keys()
-    given = {name: _convert(field_kind, value[name]) for name, field_kind in kinds.items() if name in present}
+    given = {}
+    for field in fields(kind):
+        if (key := _key_of(field)) in present:
+            given[field.name] = _convert(kinds[field.name], value[key])
     if missing := needed - set(given):
         raise KeyError(", ".join(sorted(missing)))
     return kind(**given)  # type: ignore[operator]

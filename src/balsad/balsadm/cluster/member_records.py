@@ -17,12 +17,12 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.client.messages import Member, MemberListResponse
 
@@ -156,7 +156,7 @@ def note(path: str, cluster: str, found: Membership, *, is_new: bool = False) ->
     whole = _read(path)
     if whole is None:
         return False
-    whole[cluster] = [asdict(membership) for membership in (*recorded, found)][-_KEPT:]
+    whole[cluster] = [to_plain(membership) for membership in (*recorded, found)][-_KEPT:]
     return _write(path, whole)
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Sequence
 from contextlib import closing
-from functools import partial
+from dataclasses import dataclass
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal
@@ -12,8 +12,10 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.doctor.repair_checks import refuse_different_keys, refuse_expired_certificates
 from balsad.balsadm.history.sources import OpenedSource
+from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
 from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.invocation.context import Context, SilentContext
@@ -22,11 +24,10 @@ from balsad.balsadm.invocation.launcher import Launcher, file_access
 from balsad.balsadm.invocation.repairs.damaged_data import salvage_member
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving
-from balsad.balsadm.operations.recover.rebuild import RebuildPlanner
+from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, SnapshotSource
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.survey.cluster_survey import Depth, survey_members
@@ -50,13 +51,13 @@ def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
         context.output.say("quorum.lost", name=context.session.connection.label)
 
     with runner.prepared() as journal:
-        planner = _make_planner(launcher, action, cluster, journal)
+        planner = _make_planner(launcher, action, cluster, journal, origin_of(context, None))
         if isinstance(action, SalvageData):
-            return _run(runner, planner, planner.from_damaged_data)
+            return _run(runner, planner)
         with surveying_once(runner.host_surveys):
-            is_from_member = not action.source or action.source in planner.find_members().known.names
+            is_from_member = not action.source or action.source in planner.found.membership.names
         if is_from_member:
-            return _run(runner, planner, planner.from_survivor)
+            return _run(runner, planner)
     return restore_cluster(launcher, action)
 
 
@@ -89,28 +90,33 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
                 raise
     runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
-        planner = _make_planner(launcher, action, cluster, journal, source)
-        return _run(runner, planner, partial(planner.from_snapshot, source.path, source.description, in_snapshot))
+        snapshot = SnapshotSource(source.path, source.description, in_snapshot)
+        planner = _make_planner(launcher, action, cluster, journal, origin_of(context, source), snapshot)
+        return _run(runner, planner)
 
 
-def _run(runner: Runner, planner: RebuildPlanner, choose_source: Callable[[], ClusterPlan]) -> RestoreOrigin:
+def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:
     request = planner.request
     goal = RebuildGoal(wanted=tuple(request.only or request.members.names), gone=request.action.gone)
-    runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.plans(choose_source).__next__, goal)
+    runner.carry_out(planner.cluster, planner.journal, NewCluster, planner.make_plan, goal)
     return request.origin
 
 
 def _make_planner(
-    launcher: Launcher, action: Rebuild, cluster: ClusterClient, journal: Journal, source: OpenedSource | None = None
+    launcher: Launcher,
+    action: Rebuild,
+    cluster: ClusterClient,
+    journal: Journal,
+    origin: RestoreOrigin,
+    snapshot: SnapshotSource | None = None,
 ) -> RebuildPlanner:
     context = launcher.context
-    origin = origin_of(context, source)
     request = RebuildRequest(
         action=action,
         only=context.flags.texts("only"),
         origin=origin,
         ca_keys=[parse_key_file(text) for text in context.flags.texts("ca-key")],
-        export="" if source is None else _export_command(context, action, origin),
+        export="" if snapshot is None else _export_command(context, action, origin),
         is_diagnosed=launcher.survey is not None,
     )
     return RebuildPlanner(
@@ -119,21 +125,36 @@ def _make_planner(
         cluster=cluster,
         journal=journal,
         request=request,
+        snapshot=snapshot,
         access=file_access(context),
-        check_certificates=lambda members: refuse_expired_certificates(context, cluster.client, members),
-        salvage=lambda host: salvage_member(context, host, journal),
-        is_start_enough=partial(_is_start_enough, context, frozenset(action.gone)),
+        services=_Services(context, cluster, journal, action),
     )
 
 
-def _is_start_enough(context: Context, gone: frozenset[str]) -> bool:
-    """Ask the table of situations. A survey changes the endpoints of its session, so it gets one of its own."""
-    with closing(SilentContext(context)) as silent:
-        try:
-            facts = survey_members(silent, Depth.ALL_HOSTS, skipped=gone).facts
-        except Problem:  # The answer only adds a hint to a plan that the operator has asked for.
-            return False
-    return Case(facts, Answers(gone=gone)).can_serve
+@dataclass(frozen=True, slots=True)
+class _Services:
+    """Implements the planner's `CommandServices`."""
+
+    context: Context
+    cluster: ClusterClient
+    journal: Journal
+    action: Rebuild
+
+    def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None:
+        refuse_expired_certificates(self.context, self.cluster.client, members)
+
+    def salvage(self, host: HostWork) -> tuple[str, bool]:
+        return salvage_member(self.context, host, self.journal)
+
+    def is_start_enough(self) -> bool:
+        """Ask the table of situations. A survey changes the endpoints of its session, so it gets one of its own."""
+        gone = frozenset(self.action.gone)
+        with closing(SilentContext(self.context)) as silent:
+            try:
+                facts = survey_members(silent, Depth.ALL_HOSTS, skipped=gone).facts
+            except Problem:  # The answer only adds a hint to a plan that the operator has asked for.
+                return False
+        return Case(facts, Answers(gone=gone)).can_serve
 
 
 def _export_command(context: Context, action: Rebuild, origin: RestoreOrigin) -> str:

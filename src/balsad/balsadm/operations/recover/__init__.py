@@ -16,7 +16,7 @@ Creating a new cluster
     source_conversion                  makes the members' data, with new_data and v2_data
     succession                         its first revision, and its timeline in the backups
     new_cluster, kept_source           the steps; what they tell the data gate about the source
-    survivor_copy                      whether the copy of the source is still current
+    survivor_steps, survivor_copy      the steps that copy a surviving member; whether that copy is still current
     rebuild_resumption                 the steps to repeat after an interruption
     cluster_startup                    waits for the new members
     rebuild_goal, rebuild_outcome      compare the result with the source, and report it

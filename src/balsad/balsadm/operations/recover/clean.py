@@ -1,4 +1,7 @@
-"""Remove the old data that earlier repairs kept."""
+"""Deletes *leftovers*: the old data that earlier repairs have kept, on the hosts and on this machine.
+
+`recover clean` selects them. A *stamp* is the unique name of the repair that has left one.
+"""
 
 from __future__ import annotations
 

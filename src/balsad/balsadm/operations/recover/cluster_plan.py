@@ -5,11 +5,11 @@ rebuild.py creates the plan, and the steps in new_cluster.py return updated copi
 
     group             valid if             set by
     1. the layout     always               the planner
-    2. the survivor   `is_from_survivor`   the planner; updated by FETCH and APPLY
+    2. the survivor   `is_from_survivor`   the planner; updated by the steps FETCH and APPLY
     3. the new data   `has_new_db`         `make_data`: in the planner, or in MAKE if the survivor's files have changed
     4. the result     COMPARE is done      COMPARE
 
-Until then, a field has its default. Journals store the fields by name, so none can be renamed.
+Until then, a field has its default. Journals store each field under its name or its STORED_AS key.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.membership.relocation import Relocation
@@ -26,7 +27,7 @@ from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 
 
 class RebuildStep(StrEnum):
-    """The steps in their order, with the IDs that journals store."""
+    """The steps in their order, with the IDs that journals store. new_cluster.py describes them."""
 
     STAGE = "stage-all"
     STOP = "stop-all"
@@ -48,15 +49,15 @@ class ClusterPlan:
     """The unique name of the operation, and of the data that it moves aside."""
     token: str
     """The initial cluster token, from which etcd derives the new IDs."""
-    cluster_id: str = ""
+    old_cluster_id: str = field(default="", metadata={STORED_AS: "cluster_id"})
     """The ID of the old cluster, whose logs are preferred to those of any other; empty if it is unknown."""
-    known: tuple[KnownMember, ...] = ()
+    old_members: tuple[KnownMember, ...] = field(default=(), metadata={STORED_AS: "known"})
     """The old member list, with the old addresses. For a snapshot, it is the list in that file."""
     gone: tuple[KnownMember, ...] = ()
     """The old members whose hosts are lost or not in --members, and so are not stopped."""
     origin: RestoreOrigin | None = None
     """What the backup target records as the source. With None, it records nothing."""
-    reached: int = 0
+    old_revision_min: int = field(default=0, metadata={STORED_AS: "reached"})
     """A lower bound of the old cluster's last revision. The new cluster starts far above it."""
     former_version: str = ""
     """The highest release series of the old members, their data and the source, such as "3.5"; empty if unknown."""
@@ -68,42 +69,42 @@ class ClusterPlan:
     """Whether the planner has made the new db, so that STAGE sends it before any member stops."""
 
     # ---- 2. the survivor
-    source: str = ""
-    """Its name."""
-    is_fixed: bool = False
+    survivor: str = field(default="", metadata={STORED_AS: "source"})
+    """Its name; empty if the source is a file."""
+    is_survivor_named: bool = field(default=False, metadata={STORED_AS: "is_fixed"})
     """Whether the operator has named it with --from. Otherwise, FETCH chooses again once all members have stopped."""
-    tail: int | None = None
+    uncommitted_entries: int | None = field(default=None, metadata={STORED_AS: "tail"})
     """The number of entries that its log had above its commit index; None until that log is applied to a db file."""
     applied_log: tuple[int, int] = (0, 0)
-    """The term and index of the last entry that was applied. It is set together with `tail`."""
+    """The term and index of the last entry that was applied. It is set together with `uncommitted_entries`."""
 
     # ---- 3. the new data
     db_id: str = ""
     """Identifies the new db file, which all members get (see `staging.identify`)."""
-    made_id: str = ""
+    written_cluster_id: str = field(default="", metadata={STORED_AS: "made_id"})
     """The cluster ID that is written in the new data."""
     revision: int = 0
     """The first revision of the new cluster."""
     source_mark: SnapshotMark | None = None
-    """Where the source ends. Read it through `mark`."""
-    has_v2_keys: bool = False
+    """The source's revision and last writes, with which old data is compared. Read it through `mark`."""
+    drops_v2_keys: bool = field(default=False, metadata={STORED_AS: "has_v2_keys"})
     """Whether the source has keys of the v2 API that the new cluster does not get."""
-    keeps_v2: bool = False
-    """Whether the new cluster is known to get all of the source's v2 keys, of which there may be none."""
+    keeps_all_v2_keys: bool = field(default=False, metadata={STORED_AS: "keeps_v2"})
+    """The opposite of `drops_v2_keys`. The journal of an earlier release may have neither: it is unknown."""
 
     # ---- 4. the result
-    new_cluster_id: str = ""
+    reported_cluster_id: str = field(default="", metadata={STORED_AS: "new_cluster_id"})
     """The cluster ID that the running members report."""
     was_corrupt: bool = False
     """Whether the source had the alarm CORRUPT."""
 
-    # ---- only in journals of earlier releases, which may also lack `db_id`, `made_id` and `source_mark`
+    # ---- only in journals of earlier releases, which may also lack `db_id`, `written_cluster_id` and `source_mark`
     source_digest: str = ""
     """The digest of the source's keys. It stands in for the new db, which their COMPARE has removed."""
 
     def is_new_cluster(self, cluster_id: str) -> bool:
-        """Whether this ID is the one that the unique token yields. A journal without `made_id` accepts any."""
-        return not self.made_id or cluster_id == self.made_id
+        """Whether this is the ID of the new data. The journal of an earlier release may lack it, and accepts any."""
+        return not self.written_cluster_id or cluster_id == self.written_cluster_id
 
     @property
     def has_new_db(self) -> bool:
@@ -114,13 +115,18 @@ class ClusterPlan:
         """Mark the new data as outdated, so that APPLY and MAKE make it again."""
         return replace(self, db_id="")
 
+    @property
+    def joining_hosts(self) -> list[MemberHost]:
+        """The hosts of the new cluster's members."""
+        return [host for host in self.hosts if host.name in self.members]
+
     def host_of(self, name: str) -> MemberHost:
         return next(host for host in self.hosts if host.name == name)
 
     @property
     def is_from_survivor(self) -> bool:
         """Whether the source is a member's intact data, which can grow until that member stops."""
-        return bool(self.source)
+        return bool(self.survivor)
 
     @property
     def mark(self) -> SnapshotMark:

@@ -1,4 +1,7 @@
-"""Waits for a new cluster whose members have just been started."""
+"""Waits for a new cluster whose members have just been started, as the last step of a rebuild.
+
+`cluster.until` repeats a check until its result is not None. `cluster.follow` replaces the client's endpoints.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +39,7 @@ def _find_endpoints(cluster: ClusterClient, plan: ClusterPlan, old_endpoints: Se
         return endpoints
     if (problem := cluster.credentials_problem()) is not None:
         raise Problem("restored-unverified", reason=problem.facts["reason"]) from problem
+    # For the next attempt, ask the hosts at which client URLs their new processes listen.
     joining = [HostWork(plan.host_of(name), plan.stamp) for name in plan.members]
     served = [url for urls in on_all(joining, HostWork.serves_at) for url in urls]
     cluster.follow([*served, *old_endpoints])

@@ -1,6 +1,7 @@
 """The disk space of a defragmentation, which writes a copy of the data that is in use beside the db file.
 
 `recover space` needs only the API. A member whose host cannot be examined is named, and defragmented unchecked.
+Its planner calls `compacted_bytes` and `check_disks`; the operation calls `require_room` again before each member.
 """
 
 from __future__ import annotations

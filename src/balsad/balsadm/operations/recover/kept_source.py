@@ -28,7 +28,7 @@ from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.operations.recover.survivor_copy import copied_log, is_db_current, planned_first
-from balsad.balsadm.operations.recover.survivors import COPY, choose
+from balsad.balsadm.operations.recover.survivors import COPY, choose_survivor
 from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, supports_v2
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file, look_up_on_host
@@ -91,7 +91,8 @@ class KeptSource:
             # While clients write, the log that was read last is the longest. Only what the source still lacks is lost.
             (reread,) = read_positions([host], or_ask=self._cluster)
             source = reread if reread.has_log else source
-        kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_fixed)
+        # Until the stop, the kept data grows with the source and, without --from, with any log that overtakes it.
+        kept = KeptLog(source, follows_source=True, follows_newest=not plan.is_survivor_named)
         return with_samples(kept, hosts, positions, lambda sample: look_up_on_host(sample, host))
 
     def read_keys(self) -> KeySet:
@@ -103,7 +104,7 @@ class KeptSource:
         # Once PLACE has begun, the survivor's host may already have the new cluster's data.
         source_has_old_data = plan.is_from_survivor and RebuildStep.PLACE not in self._journal.begun
         if source_has_old_data and not is_db_current(plan, self._journal):
-            return read_source_keys(self._cluster, plan.host_of(plan.source))
+            return read_source_keys(self._cluster, plan.host_of(plan.survivor))
         # The new db has a raised revision, which would make it seem ahead of every member.
         return replace(read_file_keys(self._journal.path(NEW_DB)), revision=plan.mark.revision)
 
@@ -113,24 +114,24 @@ class KeptSource:
         if not supports_v2(plan.former_version):
             return []
         if stage is _Stage.SNAPSHOT:
-            return self._v2.losses(hosts, positions, read_kept(self._journal.directory), log=None)
+            return self._v2.losses(hosts, positions, read_kept(self._journal.directory), source_log=None)
 
         if stage is _Stage.MADE:
-            source, kept = copied_log(self._plan, self._journal), read_kept(self._journal.directory)
-            is_whole_tree = plan.keeps_v2
+            source, kept = copied_log(plan, self._journal), read_kept(self._journal.directory)
+            keeps_all = plan.keeps_all_v2_keys
         elif stage is _Stage.COPIED:
-            source, kept = copied_log(self._plan, self._journal), read_v2(self._journal.path(COPY))
-            is_whole_tree = kept.is_complete
+            source, kept = copied_log(plan, self._journal), read_v2(self._journal.path(COPY))
+            keeps_all = kept.is_complete
         else:
             source = self._expected_source(positions)
             kept = self._v2.read(plan.host_of(source.name), source)
-            is_whole_tree = kept.is_complete
+            keeps_all = kept.is_complete
         # If all v2 keys of the source are kept, the members whose logs are behind its own need no comparison.
-        return self._v2.losses(hosts, positions, kept, log=source if is_whole_tree else None)
+        return self._v2.losses(hosts, positions, kept, source_log=source if keeps_all else None)
 
     def _expected_source(self, positions: Sequence[DataPosition]) -> DataPosition:
         """Return the log that FETCH would take if all members stopped now."""
         plan = self._plan
-        if plan.is_fixed:  # the operator has named the source with --from
-            return choose(positions, wanted=plan.source)
-        return choose(planned_first(positions, plan.source), cluster_id=plan.cluster_id)
+        if plan.is_survivor_named:  # the operator has named the source with --from
+            return choose_survivor(positions, wanted=plan.survivor)
+        return choose_survivor(planned_first(positions, plan.survivor), cluster_id=plan.old_cluster_id)

@@ -1,6 +1,7 @@
 """The two changes to the member list that replace a member.
 
-A request may time out and still be applied, so each attempt reads the list first.
+A request may time out and still be applied, so each attempt reads the list first. `cluster.until` repeats an
+attempt until it returns a result. The step EXCHANGE in replace_member.py calls both functions.
 """
 
 from __future__ import annotations

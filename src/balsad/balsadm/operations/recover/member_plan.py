@@ -8,9 +8,10 @@ requires only that the old ID is gone, and that the script and its archive exist
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -35,8 +36,8 @@ class MemberPlan:
     host: MemberHost
     stamp: str
     """The unique name of the operation, and of the data that it moves aside."""
-    print: str = ""
-    """The name under which journals store `script_dir`."""
+    script_dir: str = field(default="", metadata={STORED_AS: "print"})
+    """The directory of --print, which gets an archive and a script; empty if balsadm changes the host itself."""
     data_version: str = ""
     """The cluster version once the old member has left."""
     was_healthy: bool = False
@@ -52,11 +53,6 @@ class MemberPlan:
     """The ID of the seed on the host."""
     has_own_seed: bool = False
     """Whether the seed is a file of its own, and not the backup."""
-
-    @property
-    def script_dir(self) -> str:
-        """The directory of --print, which gets an archive and a script; empty if balsadm changes the host itself."""
-        return self.print
 
     @property
     def was_listed(self) -> bool:

@@ -86,7 +86,7 @@ class MemberPlanner:
             is_learner=old.member.isLearner or old_id == NOT_LISTED,
             host=host,
             stamp=journal.stamp,
-            print=script_dir,
+            script_dir=script_dir,
             data_version=series_name(oldest_series(others)),
             was_healthy=old.is_healthy,
             upgraded_to=upgraded_to,

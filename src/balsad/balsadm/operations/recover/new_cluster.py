@@ -1,32 +1,30 @@
-"""The steps that create a new cluster from one source: a surviving member's files, or a snapshot.
+"""The operation that replaces a cluster by a new one with the data of one *source*: a surviving member, or a snapshot.
 
-    STAGE     send the new db to all hosts, if the planner has made it
-    STOP      stop all old members
-    FETCH     for a survivor: if its log has grown since the plan, discard the new db and copy its files again
-    APPLY     for a survivor, if there is no new db now: apply the whole log of that copy
-    MAKE      likewise: make the new db, and a log for each member
-    PLACE     move the old data aside, install the new data, and start the members
-    COMPARE   wait until all serve; the goal then compares their keys with the source
+rebuild.py makes its plan and, usually, the *new db*: the db file that all members get. The steps are:
 
-The runner in engine/ executes `steps()`, and repeats an interrupted step. A step that returns a plan replaces
-`self.plan`. These files in the journal's directory carry a survivor's data from step to step:
+    STAGE                send the new db to the hosts, while the old members still run
+    STOP                 stop all old members
+    FETCH, APPLY, MAKE   for a surviving member: make the new db, if it is missing or outdated (survivor_steps.py)
+    PLACE                move the old data aside, install the new data, and start the members
+    COMPARE              wait until all serve; `RebuildGoal` then compares their keys with the source
 
-    its data dir -FETCH-> COPY -APPLY-> SNAPSHOT -MAKE-> NEW_DB, and an archive with each member's log
+`plan.relocation` adds steps around these if hosts need a program, certificates or other flags, as at new addresses.
 
-Usually the planner has already made the new db from unchanged files, and these three steps leave it as it is.
+The runner in engine/ calls the public methods, executes `steps()`, and repeats an interrupted step. A step that returns
+a plan replaces `self.plan`. Old data is moved only through the runner's *data gate*, which compares it with the source,
+and refuses to lose writes that the operator was not told about.
+
 The members get new IDs, so an old member that was overlooked cannot join. Revisions continue far above the old ones.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.journal import END, Journal
-from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
@@ -43,21 +41,19 @@ from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
 from balsad.balsadm.operations.recover.kept_source import KeptSource
-from balsad.balsadm.operations.recover.new_data import (
-    NEW_DB,
-)
+from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.rebuild_outcome import describe_outcome
 from balsad.balsadm.operations.recover.rebuild_resumption import command_to_start_over, steps_to_repeat
-from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.succession import start_timeline
-from balsad.balsadm.operations.recover.survivor_copy import is_db_current, planned_first
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, choose, db_of, is_damage, survey
-from balsad.balsadm.operations.recover.v2_data import (
-    KEPT_V2,
+from balsad.balsadm.operations.recover.survivor_steps import survivor_steps
+from balsad.balsadm.operations.recover.survivors import (
+    SNAPSHOT,
 )
+from balsad.balsadm.operations.recover.v2_data import KEPT_V2
 
 SALVAGED: Final = "salvaged.db"
+"""Beside the journal: the db file that `recover data` has made from damaged files."""
 
 
 class NewCluster(Operation[ClusterPlan]):
@@ -69,17 +65,17 @@ class NewCluster(Operation[ClusterPlan]):
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
-        self._all_hosts = [HostWork(host, self.plan.stamp) for host in self.plan.hosts]
-        self._joining = [host for host in self._all_hosts if host.name in self.plan.members]
+        self._joining = [HostWork(host, self.plan.stamp) for host in self.plan.joining_hosts]
         self._source = KeptSource(self)
 
     def intent(self) -> Intent:
+        """Declare what changes, so that the runner can lock those hosts and verify the result."""
         joined = tuple(KnownMember(name=work.name, peer_urls=work.host.peer_urls) for work in self._joining)
         return Intent(
             hosts=self.plan.hosts,
             joined=joined,
             installed=tuple(installation.host for installation in self.plan.relocation.installations),
-            unforced=tuple(change.host.name for change in self.plan.relocation.unforced),
+            unforced=tuple(change.host.name for change in self.plan.relocation.unforced),  # lose --force-new-cluster
             data_version=self.plan.data_version,
             former_version=self.plan.former_version,
             is_new_cluster=True,
@@ -99,9 +95,10 @@ class NewCluster(Operation[ClusterPlan]):
         return RebuildGoal(wanted=self.plan.members)
 
     def displacement(self) -> Displacement | None:
-        """Describe the old and the kept data to the data gate, which refuses to lose writes unannounced."""
-        if RebuildStep.PLACE in self.journal.done:
-            return None
+        return None if RebuildStep.PLACE in self.journal.done else self._data_to_replace()
+
+    def _data_to_replace(self) -> Displacement:
+        """Tell the data gate whose data is moved aside, and how to read the source that is kept instead."""
         absent = tuple(member.name for member in self.plan.gone)
         return Displacement(
             hosts=self.plan.hosts,
@@ -113,11 +110,7 @@ class NewCluster(Operation[ClusterPlan]):
         )
 
     def outdated_steps(self) -> Sequence[str]:
-        """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile.
-
-        Before STOP is done, that is STAGE. After it, with a survivor as the source and no data replaced yet, it is
-        STOP to MAKE if a member runs or has more than COPY. `steps_to_repeat` also raises if resuming is unsafe.
-        """
+        """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile."""
         return steps_to_repeat(self)
 
     def way_forward(self) -> list[str]:
@@ -132,102 +125,54 @@ class NewCluster(Operation[ClusterPlan]):
             steps.append(Step(RebuildStep.STAGE, self._stage, {"members": members}))
         steps.append(Step(RebuildStep.STOP, self._stop, {"hosts": places}))
         if plan.is_from_survivor:
-            steps.append(Step(RebuildStep.FETCH, self._fetch, {"member": plan.source}))
-            steps.append(Step(RebuildStep.APPLY, self._apply, {"member": plan.source}))
-            steps.append(Step(RebuildStep.MAKE, self._make, {"members": members}))
+            steps += survivor_steps(self)
         steps += plan.relocation.steps_after_stop(plan.stamp)
-        steps.append(Step(RebuildStep.PLACE, self._place, starts=[work.host for work in self._joining]))
+        steps.append(Step(RebuildStep.PLACE, self._place, starts=plan.joining_hosts))
         steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up))
         return steps
 
     def outcome(self) -> Outcome:
-        joined, name = [work.host for work in self._joining], self.runtime.session.connection.label
-        return describe_outcome(self.plan, self.journal, self.cluster, joined, name)
+        return describe_outcome(self.plan, self.journal, self.cluster, self.runtime.session.connection.label)
 
     # ---- the steps
 
     def _stage(self) -> None:
         """Send the new db to the hosts while the members still run, to shorten the downtime."""
-        reachable = on_all(self._joining, HostWork.can_stage)
+        reachable = on_all(self._joining, HostWork.can_stage)  # the volume of a running pod is not
         receivers = [work for work, can_stage in zip(self._joining, reachable, strict=True) if can_stage]
-        self._send([work.host for work in receivers])
+        self._send_new_db([work.host for work in receivers])
         on_all(receivers, lambda work: work.require_space(0))  # a disk may have filled up during the transfer
-        displacement = self.displacement()
-        assert displacement is not None
-        self.runtime.data_gate.require_unchanged(displacement)  # the cluster may have come back during the transfer
+        # The old cluster may have come back during the transfer, and accepted writes.
+        self.runtime.data_gate.require_unchanged(self._data_to_replace())
 
-    def _send(self, hosts: Sequence[MemberHost]) -> None:
-        if self.plan.has_new_db:
+    def _send_new_db(self, hosts: Sequence[MemberHost]) -> None:
+        """Send the new db to those of the hosts that lack it."""
+        if self.plan.has_new_db:  # in the journal of an earlier release, each member's archive contains its db
             staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
 
     def _stop(self) -> None:
-        on_all(self._all_hosts, HostWork.stop)
-
-    def _fetch(self) -> ClusterPlan:
-        """Copy the best survivor's data dir, unless the plan's copy is current. A log can grow until the stop."""
-        plan, source = self.plan, self.plan.source
-        if not plan.is_fixed:  # the operator has not named the source with --from
-            logs = survey(self._all_hosts, self.journal.directory)
-            # Raises if the planned source has become unreadable: another log may lack acknowledged writes.
-            choose(logs, wanted=plan.source)
-            source = choose(planned_first(logs, plan.source), cluster_id=plan.cluster_id).name
-        if source == plan.source and is_db_current(plan, self.journal):
-            return plan
-
-        self.journal.discard(NEW_DB, SNAPSHOT, *map(archive_name, plan.members))
-        on_all(self._joining, lambda work: staging.discard(work.host, plan.stamp))
-        HostWork(plan.host_of(source), plan.stamp).fetch_data_dir(self.journal.path(COPY))
-        # `has_new_db` is false from here on, so APPLY and MAKE no longer skip their work.
-        return replace(plan.without_new_db(), source=source)
-
-    def _apply(self) -> ClusterPlan:
-        """Apply the whole log of the copy to a db file, unless the new db is already made."""
-        if self.plan.has_new_db:
-            return self.plan
-        with self._ending_on_broken_source():
-            tail = db_of(self.journal.path(COPY), self.journal.path("work"), self.journal.path(SNAPSHOT))
-        return with_applied_log(self.plan, self.journal.directory, tail)
-
-    def _make(self) -> ClusterPlan:
-        """Make the members' data from that file, unless it is already made."""
-        plan, snapshot = self.plan, self.journal.path(SNAPSHOT)
-        if plan.has_new_db:
-            return plan
-        if not os.path.exists(snapshot):  # an interrupted run has used it up
-            plan = self._apply()
-        with self._ending_on_broken_source():
-            return make_data(plan, SourceFile(snapshot, plan.source, is_from_member=True), self.journal.directory)
-
-    @contextmanager
-    def _ending_on_broken_source(self) -> Iterator[None]:
-        """End the operation if the copy does not restore. Resuming would not help, and no data has been replaced."""
-        try:
-            yield
-        except Problem as problem:
-            if not is_damage(problem):
-                raise
-            raise self.fail(
-                Problem("source-broken", member=self.plan.source, reason=problem.facts["reason"])
-            ) from problem
+        on_all([HostWork(host, self.plan.stamp) for host in self.plan.hosts], HostWork.stop)
 
     def _place(self) -> None:
         """Move the old data aside, install the new data, and start the members."""
-        plan, displacement = self.plan, self.displacement()
-        assert displacement is not None
+        plan = self.plan
         # STAGE may not have run, may have skipped a host, or may have sent a db that FETCH has discarded.
-        are_ready = on_all(self._joining, HostWork.is_ready_for_staging)
-        self._send([work.host for work, is_ready in zip(self._joining, are_ready, strict=True) if is_ready])
-        verification.require_silent(self.cluster, plan.gone)  # the last moment at which there is only one cluster
+        are_ready = on_all(self._joining, HostWork.is_ready_for_staging)  # not if an interrupted run has moved its data
+        self._send_new_db([work.host for work, is_ready in zip(self._joining, are_ready, strict=True) if is_ready])
+        # If the members that were declared lost serve again, the start would make a second cluster.
+        verification.require_silent(self.cluster, plan.gone)
         archives = {name: self.journal.path(archive_name(name)) for name in plan.members}
         # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
-        self.runtime.data_gate.set_aside(displacement, archives, self._start_timeline)
+        self.runtime.data_gate.set_aside(self._data_to_replace(), archives, on_approval=self._start_timeline)
         # All at once: a service that counts as started only when it serves waits for the others.
         on_all(self._joining, lambda work: supervisor_of(work.host).start())
 
     def _start_timeline(self) -> None:
         """Record the new cluster in the backup targets, before continuous backup can connect to it."""
         if (plan := self.plan).origin is not None:
-            start_timeline(self.runtime.session, self.runtime.output, plan.origin, plan.made_id, plan.revision)
+            start_timeline(
+                self.runtime.session, self.runtime.output, plan.origin, plan.written_cluster_id, plan.revision
+            )
 
     def _await_and_clean_up(self) -> ClusterPlan:
         """Wait until all members serve, clear the CORRUPT alarm, and delete work files. The goal compares the keys."""
@@ -238,4 +183,4 @@ class NewCluster(Operation[ClusterPlan]):
             self.journal.write(RebuildStep.COMPARE, StepState.BEGUN, **facts_of(replace(self.plan, was_corrupt=True)))
         cluster.clear_alarm("CORRUPT")
         self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, program.ARCHIVE, *map(archive_name, self.plan.members))
-        return replace(self.plan, new_cluster_id=f"{members[0].cluster_id:x}")
+        return replace(self.plan, reported_cluster_id=f"{members[0].cluster_id:x}")

@@ -47,7 +47,7 @@ def _testable(hosts: Sequence[MemberHost]) -> list[MemberHost]:
 
 def _are_separated(first: MemberHost, second: MemberHost) -> bool:
     """Whether both directions are closed. One is enough for members that know each other."""
-    if first.ssh == second.ssh:
+    if first.ssh == second.ssh:  # the same host
         return False
     is_closed = _connects(first, second) is False and _connects(second, first) is False
     # In a crash loop, a member may have stopped listening during the test.

@@ -1,23 +1,23 @@
 """Plans a rebuild, which replaces a cluster by a new one with the data of one source. It changes no member's data.
 
     command                         source                                     method
-    recover quorum, recover reset   the member in --from, or the newest log    `from_survivor`
-    recover data                    what is left of a member's damaged files   `from_damaged_data`
-    restore                         a backup or a db file                      `from_snapshot`
+    recover quorum, recover reset   the member in --from, or the newest log    `_from_survivor`
+    recover data                    what is left of a member's damaged files   `_from_damaged_data`
+    restore                         a backup or a db file                      `_from_snapshot`
 
-Each method finds the members and their hosts, verifies the source, and makes the new data if it can. So a source that
-does not restore is refused before any member stops. invocation/repairs/rebuild.py and its runner use them like this:
+Each method finds the members' hosts, verifies the source and, if it can, makes the new members' data in the journal's
+directory. So a source that does not restore is refused before any member stops.
 
-    plans = planner.plans(planner.from_survivor)
-    next(plans)   # before the confirmation prompt: calls `from_survivor`, which can take long
-    next(plans)   # after it, under the cluster's lock: the same source, with the members and hosts checked again
+invocation/repairs/rebuild.py creates the planner, and its runner calls `make_plan`. new_cluster.py executes the plan.
 """
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Protocol
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -32,10 +32,7 @@ from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
-from balsad.balsadm.operations.recover.outage_gate import (
-    refuse_serving,
-    unasked_urls,
-)
+from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_layout import LayoutPlanner
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
@@ -44,18 +41,43 @@ from balsad.balsadm.operations.recover.source_choice import SourceVerifier, Veri
 from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import revisions_on_hosts
-from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose
+from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.survey.table.actions import SalvageData
 from balsad.client.messages import Member
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotSource:
+    """A backup or a file that the operator has selected, opened as a local db file."""
+
+    path: str
+    name: str
+    """What messages call it."""
+    membership: Membership
+    """The members that it lists."""
+
+
+class CommandServices(Protocol):
+    """The work that needs the command's flags or `doctor`, which this layer cannot import."""
+
+    def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None: ...
+
+    def salvage(self, host: HostWork) -> tuple[str, bool]:
+        """Fetch a member's data dir to COPY, and salvage it. Returns the db file, and whether it lacks no write."""
+
+    def is_start_enough(self) -> bool:
+        """Survey the cluster, and return whether starting its stopped members would restore the quorum."""
 
 
 @dataclass(kw_only=True)
 class RebuildPlanner:
     """All methods raise Problem.
 
-    Precondition: if the action needs an outage, the caller has passed `refuse_serving` for the configured endpoints.
+    `recover quorum` and `recover data` must not replace a cluster that has a quorum (`action.needs_outage`). The caller
+    has checked that at the configured endpoints; the planner checks it at the other members that it finds.
     """
 
     session: ClusterSession
@@ -63,63 +85,69 @@ class RebuildPlanner:
     cluster: ClusterClient
     journal: Journal
     request: RebuildRequest
+    snapshot: SnapshotSource | None
+    """None if the source is a member's data."""
     access: FileAccess
     """Asks the operator whether the files of running pods may be opened."""
-
-    # The caller supplies these three functions, which need the context of the command.
-    check_certificates: Callable[[Sequence[MemberStatus]], None]
-    """Raises Problem if a certificate of these members has expired."""
-    salvage: Callable[[HostWork], tuple[str, bool]]
-    """Fetches a member's data dir to COPY, and salvages it. Returns the db file, and whether it lacks no write."""
-    is_start_enough: Callable[[], bool]
-    """Surveys the cluster, and returns whether starting its stopped members would restore the quorum."""
+    services: CommandServices
 
     def __post_init__(self) -> None:
         self._finder = HostFinder(session=self.session, output=self.output, cluster=self.cluster, request=self.request)
         self._layout = LayoutPlanner(self.session, self.output, self.cluster, self.journal, self.request, self._finder)
-        self._found: FoundMembers | None = None
+        self._first_plan: ClusterPlan | None = None
 
-    def find_members(self, fallback: Membership | None = None) -> FoundMembers:
-        """Detect the old members, or use `fallback` if none is found. Later calls return the first result."""
-        if self._found is None:
-            self._found = self._finder.detect_members(fallback, self.access)
-        return self._found
+    @cached_property
+    def found(self) -> FoundMembers:
+        """The old members, detected on first use. If none is found, those in the snapshot are taken."""
+        fallback = None if self.snapshot is None else self.snapshot.membership
+        return self._finder.detect_members(fallback, self.access)
 
-    def plans(self, choose_source: Callable[[], ClusterPlan]) -> Iterator[ClusterPlan]:
-        """Yield the plan of `choose_source`, one of the `from_*` methods. Each further `next` checks it again."""
-        plan = self.access.retry_with_files(choose_source)  # it may need the files of running pods
-        prepared = self._layout.complete(plan, self.find_members())
-        yield prepared
-        while True:
-            yield self._layout.check_again(prepared, self.find_members())
+    def make_plan(self) -> ClusterPlan:
+        """Return the plan. The runner calls it before the confirmation prompt, and again under the cluster's lock.
+
+        Making the new data can take minutes, so the second call keeps it, and only checks the members and hosts again.
+        """
+        if self._first_plan is not None:
+            return self._layout.check_again(self._first_plan, self.found)
+        plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
+        self._first_plan = self._layout.complete(plan, self.found)
+        return self._first_plan
+
+    def _from_source(self) -> ClusterPlan:
+        if self.snapshot is not None:
+            return self._from_snapshot(self.snapshot)
+        self._add_endpoints_and_refuse_quorum(self.found.membership)
+        self._refuse_expired_certificates(self.found.membership)
+        plan = self._layout.plan_hosts(self.found)
+        if isinstance(self.request.action, SalvageData):
+            return self._from_damaged_data(plan)
+        return self._from_survivor(plan)
 
     # ---- from a surviving member
 
-    def from_survivor(self) -> ClusterPlan:
-        """Plan a cluster with the data of the member in --from, or else of the one with the newest log."""
-        detection, from_name = self.find_members(), self.request.source_member
-        old_cluster = detection.known
-        self._add_endpoints_and_refuse_quorum(old_cluster)
-        self._refuse_expired_certificates(old_cluster)
-        plan = self._layout.plan_hosts(detection)
+    def _from_survivor(self, plan: ClusterPlan) -> ClusterPlan:
+        """Add the data of the member in --from to the plan, or else that of the one with the newest log."""
+        old_cluster, from_name = self.found.membership, self.request.source_member
         if not from_name:
-            self._refuse_two_clusters(detection)
+            self._refuse_two_clusters()
 
         logs = read_positions(plan.hosts, self.journal.directory, or_ask=self.cluster)
         try:
-            chosen_log = choose(logs, from_name, self.session.recorded_id or old_cluster.cluster_id)
+            chosen_log = choose_survivor(logs, from_name, self.session.recorded_id or old_cluster.cluster_id)
         except NoSurvivor:
             # A sole member's damaged files are all there is.
             if len(old_cluster.members) == 1 and has_data(plan.hosts[0]):
-                return self._with_salvaged_data(plan)
+                return self._from_damaged_data(plan)
             raise
         # Without --from, another member with an equal log replaces a chosen one whose data does not restore.
-        verified = SourceVerifier(self.cluster, self.journal, old_cluster, plan.hosts).first_intact(
-            logs, chosen_log, from_name
-        )
+        verifier = SourceVerifier(self.cluster, self.journal, old_cluster, plan.hosts)
+        verified = verifier.first_intact(logs, chosen_log, from_name)
         if not from_name:
             self._check_automatic_choice(verified.log, plan, old_cluster)
-        SourceReport(self.session, self.output, self.request, self.is_start_enough).report(plan, verified)
+        report = SourceReport(self.session, self.output, self.request)
+        report.describe(verified)
+        if report.may_advise_start(plan, verified) and self.services.is_start_enough():
+            report.advise_start(verified)
         return self._with_survivor_data(plan, verified)
 
     def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, old_cluster: Membership) -> None:
@@ -134,20 +162,20 @@ class RebuildPlanner:
         require_intact_files(reinspect(plan.host_of(source.log.name)))
         plan = replace(
             plan,
-            source=source.log.name,
-            is_fixed=bool(self.request.source_member),
-            cluster_id=f"{source.log.cluster_id:x}",
+            survivor=source.log.name,
+            is_survivor_named=bool(self.request.source_member),
+            old_cluster_id=f"{source.log.cluster_id:x}",
             data_version=source.data_version,
         )
         if source.copy is None:
             return plan  # its files are changing, so the steps copy them once it has stopped
         plan = with_applied_log(plan, self.journal.directory, source.copy.uncommitted)
-        return self._make_data(plan, SourceFile(source.copy.db, plan.source, is_from_member=True))
+        return self._make_data(plan, SourceFile(source.copy.db, plan.survivor, is_from_member=True))
 
-    def _refuse_two_clusters(self, detection: FoundMembers) -> None:
+    def _refuse_two_clusters(self) -> None:
         """Leave the choice to the operator if the members belong to two clusters, with equal evidence for each."""
-        old_cluster = detection.known
-        if rival_id := detection.roster.rival_id:
+        old_cluster = self.found.membership
+        if rival_id := self.found.roster.rival_id:
             facts = {"found": old_cluster.cluster_id, "other": rival_id, "known": ", ".join(old_cluster.names)}
             retry = self.output.retry_command
             commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in old_cluster.names]
@@ -155,14 +183,7 @@ class RebuildPlanner:
 
     # ---- from other sources
 
-    def from_damaged_data(self) -> ClusterPlan:
-        """Plan a cluster with what can be salvaged of one member's files."""
-        detection = self.find_members()
-        self._add_endpoints_and_refuse_quorum(detection.known)
-        self._refuse_expired_certificates(detection.known)
-        return self._with_salvaged_data(self._layout.plan_hosts(detection))
-
-    def _with_salvaged_data(self, plan: ClusterPlan) -> ClusterPlan:
+    def _from_damaged_data(self, plan: ClusterPlan) -> ClusterPlan:
         """Make the new data from the damaged files of the member in --from, or of the only member."""
         from_name, names = self.request.source_member, [host.name for host in plan.hosts]
         if not from_name and len(names) > 1:
@@ -170,27 +191,27 @@ class RebuildPlanner:
         if from_name and from_name not in names:
             raise Problem("no-such-member", code=USAGE, name=from_name, known=", ".join(names))
         host = plan.host_of(from_name or names[0])
-        # The fingerprint changes with every write. It is taken first, so that it covers none that the copy lacks.
+        # A later step detects new writes by a changed fingerprint. Taken after the copy, it could hide one.
         files = fingerprint(host)
-        path, is_complete = self.salvage(HostWork(host, plan.stamp))
+        path, is_complete = self.services.salvage(HostWork(host, plan.stamp))
         source = SourceFile(path, host.name, is_from_member=True, is_partial=not is_complete, salvaged_from=files)
         plan = self._make_data(plan, source)
         shutil.rmtree(self.journal.path(COPY))  # `salvage` has fetched it, and `make_data` was its last reader
         return plan
 
-    def from_snapshot(self, path: str, name: str, in_snapshot: Membership) -> ClusterPlan:
-        """Plan a cluster with the data of a db file, which messages call `name` and which lists `in_snapshot`."""
-        plan = self._layout.plan_hosts(self.find_members(in_snapshot))
-        plan = replace(plan, known=in_snapshot.members)
+    def _from_snapshot(self, snapshot: SnapshotSource) -> ClusterPlan:
+        """Plan a cluster with the data of a db file. The old cluster may still serve."""
+        plan = replace(self._layout.plan_hosts(self.found), old_members=snapshot.membership.members)
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
-            plan = replace(plan, reached=max([plan.reached, *revisions_on_hosts(self.output, plan.hosts)]))
-        self.output.say("rebuild.snapshot", backup=name)
-        plan = self._make_data(plan, SourceFile(path, name))
-        if plan.has_v2_keys:
-            self.output.find("v2-left", about=name, path=name)
+            revisions = revisions_on_hosts(self.output, plan.hosts)
+            plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
+        self.output.say("rebuild.snapshot", backup=snapshot.name)
+        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name))
+        if plan.drops_v2_keys:
+            self.output.find("v2-left", about=snapshot.name, path=snapshot.name)
         return plan
 
-    # ---- for every source
+    # ---- shared by several sources
 
     def _add_endpoints_and_refuse_quorum(self, old_cluster: Membership) -> None:
         """If the action needs an outage, add the unasked members to the endpoints, and repeat `refuse_serving`.
@@ -205,7 +226,7 @@ class RebuildPlanner:
     def _refuse_expired_certificates(self, old_cluster: Membership) -> None:
         """An expired certificate would explain the outage, and would also stop the new cluster."""
         members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in old_cluster.members]
-        self.check_certificates([MemberStatus(member) for member in members])
+        self.services.refuse_expired_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
         """Call `make_data` before any member has stopped. A failure gets the exit code for "nothing was changed"."""

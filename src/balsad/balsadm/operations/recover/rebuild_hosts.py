@@ -49,7 +49,7 @@ class HostSilent(Problem):
 
 
 class FoundMembers(NamedTuple):
-    known: Membership
+    membership: Membership
     """The members whose servers are stopped or gone."""
     roster: Roster
     """The evidence for them. It is empty with --members."""
@@ -64,6 +64,7 @@ class HostFinder:
     cluster: ClusterClient
     request: RebuildRequest
     _warned_about: set[KnownMember] = field(default_factory=set, init=False)
+    """The members are detected before and after the confirmation prompt, but each warning is printed once."""
 
     # ---- members
 
@@ -88,7 +89,7 @@ class HostFinder:
             _, first_failure = roster.unexamined[0]
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
-        # A fix by hand can drop a server from the member list and leave it running with its data.
+        # A fix by hand can drop a server from the member list and leave it running with its data: a stray.
         other_servers = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
         unlisted = {member.name: member for member in other_servers if member.name not in old_cluster.names}
         members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)

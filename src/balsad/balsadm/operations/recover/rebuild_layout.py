@@ -33,10 +33,7 @@ from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import known_series
-from balsad.balsadm.operations.recover.outage_gate import (
-    find_emptied_members,
-    quorum_refusal,
-)
+from balsad.balsadm.operations.recover.outage_gate import find_emptied_members, quorum_refusal
 from balsad.balsadm.operations.recover.partitions import refuse_partitioned
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
@@ -58,7 +55,7 @@ class LayoutPlanner:
 
     def plan_hosts(self, found: FoundMembers) -> ClusterPlan:
         """Return a plan that has its members and hosts, but no source yet."""
-        old_cluster, request, stamp = found.known, self.request, self.journal.stamp
+        old_cluster, request, stamp = found.membership, self.request, self.journal.stamp
         joining_names = wanted_members(self.output, old_cluster, only=request.only, gone=self.request.action.gone)
         not_gone = [member for member in old_cluster.members if member.name not in self.request.action.gone]
         if request.names_members:  # --members may move them to other addresses or hosts
@@ -78,13 +75,13 @@ class LayoutPlanner:
             hosts=tuple(hosts),
             members=tuple(joining_names),
             gone=self._left_behind(old_cluster, hosts),
-            relocation=without_force(self.output, relocation, joining_hosts),
+            relocation=without_force(self.output, relocation, joining_hosts),  # removes a leftover --force-new-cluster
             stamp=stamp,
             token=f"recovered-{stamp}",
-            cluster_id=self.session.recorded_id,
-            known=old_cluster.members,
+            old_cluster_id=self.session.recorded_id,
+            old_members=old_cluster.members,
             origin=request.origin,
-            reached=reached_revision(self.session, self.output, self.cluster, request.origin),
+            old_revision_min=reached_revision(self.session, self.output, self.cluster, request.origin),
         )
 
     def _left_behind(self, known: Membership, hosts: Sequence[MemberHost]) -> tuple[KnownMember, ...]:
@@ -102,7 +99,7 @@ class LayoutPlanner:
     def complete(self, plan: ClusterPlan, found: FoundMembers) -> ClusterPlan:
         """Add the old cluster's version, and warn if the members that are not stopped could form their own quorum."""
         self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
-        is_majority_gone = len(plan.gone) >= quorum_of(len(found.known.members))
+        is_majority_gone = len(plan.gone) >= quorum_of(len(found.membership.members))
         if is_majority_gone or self.finder.unlisted_majority(plan.hosts):
             self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
         versions = [plan.former_version, *known_series(plan.hosts), *self._running_series(found)]
@@ -118,26 +115,27 @@ class LayoutPlanner:
             return []
         return [series_name(series_of(member.status.version)) for member in members if member.status]
 
-    def check_again(self, prepared: ClusterPlan, planned: FoundMembers) -> ClusterPlan:
+    def check_again(self, confirmed: ClusterPlan, planned: FoundMembers) -> ClusterPlan:
         """Read the members and their hosts again under the lock, because they may have changed at the prompt.
 
-        `prepared` is the plan that the operator has confirmed, and `planned` are the members that it was made for.
+        `confirmed` is the plan that the operator has confirmed, and `planned` are the members that it was made for.
         """
         if self.request.action.needs_outage and self.cluster.serving(self.cluster.client.endpoints):
             raise quorum_refusal(self.session)
-        detected = self.finder.detect_members(fallback=planned.known)
-        if (detected.known.cluster_id, detected.known.places) != (planned.known.cluster_id, planned.known.places):
+        detected = self.finder.detect_members(fallback=planned.membership)
+        before, now = planned.membership, detected.membership
+        if now.cluster_id != before.cluster_id or now.places != before.places:  # places: the names and peer URLs
             raise Problem("plan-changed", code=REFUSED)
         if self.request.action.needs_outage:
             # Raises if members that had restarted empty have accepted writes meanwhile.
             find_emptied_members(self.session, self.cluster, detected.roster.responses)
 
-        new_plan = self.plan_hosts(planned)
-        require_silent(self.cluster, new_plan.gone)
-        # After another rebuild during the prompt, the prepared db would use that cluster's revisions again.
-        if prepared.has_new_db and new_plan.reached >= prepared.revision:
+        current = self.plan_hosts(planned)
+        require_silent(self.cluster, current.gone)  # raises if they serve
+        # After another rebuild during the prompt, the new db would use that cluster's revisions again.
+        if confirmed.has_new_db and current.old_revision_min >= confirmed.revision:
             raise Problem("plan-changed", code=REFUSED)
-        reached = max(prepared.reached, new_plan.reached)
+        reached = max(confirmed.old_revision_min, current.old_revision_min)
         return replace(
-            prepared, hosts=new_plan.hosts, relocation=new_plan.relocation, gone=new_plan.gone, reached=reached
+            confirmed, hosts=current.hosts, relocation=current.relocation, gone=current.gone, old_revision_min=reached
         )

@@ -2,45 +2,41 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.texts import Note
 
 
-def describe_outcome(
-    plan: ClusterPlan, journal: Journal, cluster: ClusterClient, joined: Sequence[MemberHost], name: str
-) -> Outcome:
-    """Describe the new cluster on the hosts `joined`, which messages call `name`."""
-    cluster_id = plan.new_cluster_id or plan.made_id
+def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient, name: str) -> Outcome:
+    """Describe the new cluster, which messages call `name`."""
+    cluster_id = plan.reported_cluster_id or plan.written_cluster_id
     result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": cluster_id}
     sentences, findings = [], []
-    if plan.tail is not None:
-        result |= {"source": plan.source, "tail": plan.tail}
-        sentences.append(Note("rebuild.tail", {"member": plan.source, "count": plan.tail}))
-    if plan.has_v2_keys and plan.is_from_survivor:
+    if plan.uncommitted_entries is not None:  # the source is a surviving member, whose whole log was applied
+        result |= {"source": plan.survivor, "tail": plan.uncommitted_entries}
+        sentences.append(Note("rebuild.tail", {"member": plan.survivor, "count": plan.uncommitted_entries}))
+    if plan.drops_v2_keys and plan.is_from_survivor:  # the local copy of its data dir still has them
         copy = {"path": journal.path(COPY)}
-        findings.append(Finding(id="v2-left", severity="info", about=plan.source, remedy="", facts=copy))
+        findings.append(Finding(id="v2-left", severity="info", about=plan.survivor, remedy="", facts=copy))
     if plan.was_corrupt:
         findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
     is_full = not cluster.settled(cluster.accepts_writes)
     if is_full:
         findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
-    misconfigured = plan.relocation.misconfigured(joined)
+    misconfigured = plan.relocation.misconfigured(plan.joining_hosts)
     findings += misconfigured
     text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
-    places = {"name": name, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
+    text_fields = {"name": name, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
     return Outcome(
         result=result,
-        sentences=(*sentences, Note(text_id, places)),
+        sentences=(*sentences, Note(text_id, text_fields)),
         findings=tuple(findings),
         cluster_id=cluster_id,
-        known=(*plan.known, *plan.relocation.former),
+        known=(*plan.old_members, *plan.relocation.former),
     )

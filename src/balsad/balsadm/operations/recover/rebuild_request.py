@@ -15,13 +15,16 @@ from balsad.balsadm.survey.table.actions import Rebuild
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RebuildRequest:
-    """The action, with the options that no diagnosis decides."""
+    """The input of the planner in rebuild.py."""
 
     action: Rebuild
+    """The kind of rebuild, with --from, --gone and --members."""
     only: Sequence[str]
     """The names in --only; empty for all members."""
     origin: RestoreOrigin
+    """Where the data comes from: a member, a backup or a file."""
     ca_keys: Sequence[KeyFile]
+    """The keys in --ca-key, which sign certificates for new addresses."""
     export: str
     """The command that writes the source as a snapshot file; empty if the source is a member."""
     is_diagnosed: bool

@@ -26,7 +26,7 @@ from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, Step
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.survivor_copy import newer_logs
-from balsad.balsadm.operations.recover.survivors import choose
+from balsad.balsadm.operations.recover.survivors import choose_survivor
 from balsad.balsadm.survey.member_files.positions import DataPosition
 
 _NEWEST: Final = "newest_member"
@@ -43,7 +43,8 @@ def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
         return ()
 
     with_old_data = [host for host in plan.hosts if not supervisor_of(host).is_moved_aside(plan.stamp)]
-    newer = newer_logs(plan, operation.journal, operation.cluster, with_old_data) if RebuildStep.FETCH in done else []
+    has_copy = RebuildStep.FETCH in done
+    newer = newer_logs(plan, operation.journal, operation.cluster, with_old_data) if has_copy else []
     is_partly_replaced = len(with_old_data) < len(plan.hosts)
     if is_partly_replaced:
         _require_unused(operation, with_old_data, newer)
@@ -62,10 +63,10 @@ def _require_unused(
 ) -> None:
     """Refuse if the old data on these hosts serves, or has `newer` logs. Only a new rebuild can keep those writes."""
     names = [host.name for host in hosts]
-    require_silent(operation.cluster, [member for member in operation.plan.known if member.name in names])
+    require_silent(operation.cluster, [member for member in operation.plan.old_members if member.name in names])
     if newer:
         # `command_to_start_over` names this member as the next source.
-        operation.journal.write(RebuildStep.PLACE, StepState.BEGUN, **{_NEWEST: choose(newer).name})
+        operation.journal.write(RebuildStep.PLACE, StepState.BEGUN, **{_NEWEST: choose_survivor(newer).name})
         raise OutdatedError("copy-outdated", members=", ".join(log.name for log in newer))
 
 
@@ -76,8 +77,8 @@ def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
     would prefer a member that still has the old ID, although its log is older.
     """
     plan, journal = operation.plan, operation.journal
-    chooses_source = plan.is_from_survivor and not plan.is_fixed  # the command had no --from
+    chooses_source = plan.is_from_survivor and not plan.is_survivor_named  # the command had no --from
     if chooses_source and RebuildStep.PLACE in journal.begun and COMMAND_LINE in journal.facts:
-        source = journal.facts.get(_NEWEST, plan.source)
+        source = journal.facts.get(_NEWEST, plan.survivor)
         return f"{operation.command_line} {command_line(f'--from={source}')}"
     return operation.command_line

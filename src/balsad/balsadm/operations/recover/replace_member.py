@@ -12,7 +12,8 @@ A member that the cluster does not list joins as a learner, and is promoted once
 not respond yet would take the quorum from a cluster of one.
 
 The runner in engine/ executes `steps()`, and repeats an interrupted one. A step that returns a plan replaces
-`self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag.
+`self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag. The runner has two checks: the
+*quorum gate* before a `Disruption` of a member, and the *data gate*, which refuses to lose writes unannounced.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ from balsad.balsadm.texts import Note
 from balsad.errors import MemberNotLearnerError
 
 BACKUP: Final = "before.db"
-_NO_MEMBER: Final = 0
+_ALARM_WITHOUT_MEMBER: Final = 0
 _LEGACY_SEED: Final = "seed.db"
 
 
@@ -217,7 +218,7 @@ class ReplaceMember(Operation[MemberPlan]):
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.
-        self.cluster.clear_alarm("CORRUPT", _NO_MEMBER, self.plan.old_id)
+        self.cluster.clear_alarm("CORRUPT", _ALARM_WITHOUT_MEMBER, self.plan.old_id)
         self.journal.discard(_LEGACY_SEED, archive_name(self.plan.member))
 
     # ---- only for the journals of earlier releases; see `MemberPlan.db_id`

@@ -33,7 +33,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import storage_version
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, db_of, is_damage
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, apply_whole_log, is_damage
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.client.messages import Member
 from balsad.errors import RequestError
@@ -120,7 +120,7 @@ class SourceVerifier:
         try:
             HostWork(host, self.journal.stamp).fetch_data_dir(copy_dir)
             is_unchanged = placement.fingerprint(host) == fingerprint_before
-            uncommitted = db_of(copy_dir, self.journal.path("work"), db)
+            uncommitted = apply_whole_log(copy_dir, self.journal.path("work"), db)
         except Problem as problem:
             self._discard_copy()
             if not is_damage(problem):

@@ -3,6 +3,7 @@
     verify the source -> record where it ends -> compact it -> check the quota and the disks -> write the archives
 
 The planner calls it before any member stops. Only for a survivor whose files still change does a later step call it.
+It works in the journal's directory, where COPY is the fetched data dir of a member, and NEW_DB is the result.
 
 Two flags tell the three kinds of source apart:
 
@@ -60,7 +61,7 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
         verify_source(source.path, source.name)
     plan = _with_source_described(plan, source)
 
-    hosts = [host for host in plan.hosts if host.name in plan.members]
+    hosts = plan.joining_hosts
     db = os.path.join(directory, NEW_DB)
     quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=_NO_QUOTA)
     with os_errors_as("system", path=db):
@@ -73,17 +74,17 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
     if plan.origin is not None and plan.origin.is_member:  # the backup target will record where the source ended
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
 
-    v2, leaves_v2_keys = _read_v2_keys(plan, source, directory, hosts)
+    v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
     record_kept(directory, v2)
 
-    data = write_archives(db, hosts, directory, plan.token, plan.reached, includes_db=False, v2_tree=v2.saved)
+    data = write_archives(db, hosts, directory, plan.token, plan.old_revision_min, includes_db=False, v2_tree=v2.saved)
     return replace(
         plan,
         revision=data.revision,
-        made_id=f"{data.cluster_id:x}",
+        written_cluster_id=f"{data.cluster_id:x}",
         db_id=data.db_id,
-        has_v2_keys=leaves_v2_keys,
-        keeps_v2=not leaves_v2_keys,
+        drops_v2_keys=drops_v2_keys,
+        keeps_all_v2_keys=not drops_v2_keys,
     )
 
 
@@ -111,7 +112,7 @@ def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan
     return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(source.path))
 
 
-def with_applied_log(plan: ClusterPlan, directory: str, tail: int) -> ClusterPlan:
-    """Record that the db contains the whole log of COPY, of which `tail` entries were above the commit index."""
-    position = read_copy(plan.source, os.path.join(directory, COPY))
-    return replace(plan, tail=tail, applied_log=(position.term, position.index))
+def with_applied_log(plan: ClusterPlan, directory: str, uncommitted_entries: int) -> ClusterPlan:
+    """Record that the db contains the whole log of COPY, including the entries above its commit index."""
+    position = read_copy(plan.survivor, os.path.join(directory, COPY))
+    return replace(plan, uncommitted_entries=uncommitted_entries, applied_log=(position.term, position.index))

@@ -1,8 +1,10 @@
-"""What the plan of a rebuild says about the surviving member whose data it keeps."""
+"""What the planner of a rebuild prints about the surviving member whose data it keeps, and about better repairs.
+
+A request *is diagnosed* if bare `balsadm recover` has chosen the rebuild, and not the operator with a subcommand.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
 
 from balsad.balsadm.backup.settings import BackupSettings
@@ -24,17 +26,14 @@ class SourceReport:
     session: ClusterSession
     output: Output
     request: RebuildRequest
-    is_start_enough: Callable[[], bool]
 
-    def report(self, plan: ClusterPlan, source: VerifiedSource) -> None:
-        """Say whose data is kept. If the operator has named this repair, also mention better ones."""
+    def describe(self, source: VerifiedSource) -> None:
+        """Say whose data is kept. In an outage, also warn if the backups have more."""
         # The diagnosis has described the members, but not the damage that only a full copy shows.
         report_logs(self.output, source, shows_table=not self.request.is_diagnosed or bool(source.damage))
         self.output.say("rebuild.kept", member=source.log.name)
         if self.request.action.needs_outage:
             self._mention_newer_backups(source.log)
-            if not self.request.is_diagnosed and not plan.relocation.changes:
-                self._mention_start(source)
 
     def _mention_newer_backups(self, log: DataPosition) -> None:
         """Warn if the backups have a higher revision than the survivor."""
@@ -49,13 +48,19 @@ class SourceReport:
             remedy = RestoreCopy("latest", self.request.action.gone).line
             self.output.find("backups-have-more", about=log.name, remedy=remedy, revision=log.revision, saved=saved)
 
-    def _mention_start(self, source: VerifiedSource) -> None:
-        """Say if starting the stopped members would restore the quorum."""
-        names = [log.name for log in source.intact_logs]
+    def may_advise_start(self, plan: ClusterPlan, source: VerifiedSource) -> bool:
+        """Whether it is worth a survey to learn if starting the stopped members would make the rebuild unnecessary."""
+        if not self.request.action.needs_outage or plan.relocation.changes:
+            return False  # the operator wants more than a quorum: other data, or other addresses
+        if self.request.is_diagnosed:
+            return False  # the diagnosis would have chosen a start
         # A survey takes seconds, which the usual outage, with one survivor of several, should not wait for.
-        is_only_survivor = len(names) == 1 and len(source.log.voters) > 1
-        if not is_only_survivor and self.is_start_enough():
-            self.output.say("quorum.startable", members=", ".join(names), command=self.output.advice(RECOVER))
+        is_only_survivor = len(source.intact_logs) == 1 and len(source.log.voters) > 1
+        return not is_only_survivor
+
+    def advise_start(self, source: VerifiedSource) -> None:
+        names = ", ".join(log.name for log in source.intact_logs)
+        self.output.say("quorum.startable", members=names, command=self.output.advice(RECOVER))
 
 
 def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:

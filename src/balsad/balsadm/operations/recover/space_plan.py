@@ -1,4 +1,8 @@
-"""The plan of `recover space`, and the members that it covers."""
+"""The plan of `recover space`, and the members that it covers.
+
+invocation/repairs/space.py calls `plan_space`, and adds the snapshot, the revision and the hosts. The steps in
+free_space.py add the sizes. Journals store the fields by name.
+"""
 
 from __future__ import annotations
 

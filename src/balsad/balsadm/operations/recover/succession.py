@@ -2,6 +2,9 @@
 
 No single place knows the old cluster's last revision after an outage, so every place that may know it is asked. One
 that cannot be read must not prevent the repair.
+
+The planner of a rebuild calls `reached_revision` and `revisions_on_hosts`. The operation calls `start_timeline` before
+the new members start. A *timeline* is one unbroken history of revisions in a backup target; each restore begins one.
 """
 
 from __future__ import annotations
@@ -87,7 +90,7 @@ def start_timeline(
 
 def _targets(session: ClusterSession, origin: RestoreOrigin) -> Iterator[BackupSettings]:
     """Yield the cluster's first and second backup target, and the source's if that is another one."""
-    yield BackupSettings(session, {})
+    yield BackupSettings(session, {})  # without flags, it is the target in the cluster file
     if second := BackupSettings(session, {}).policy.get("copy", {}).get("target"):
         yield BackupSettings(session, {"target": second})
     if origin.target:
@@ -120,5 +123,6 @@ def _rebuilt_revisions(output: Output, name: str) -> Iterator[int]:
         except OSError as error:
             output.note("rebuild.journal-unread", path=str(path), reason=error.strerror)
             continue
-        if journal.facts.get("cluster") == name and journal.facts.get("made_id"):
+        has_new_data = bool(journal.facts.get("made_id"))  # the key of `ClusterPlan.written_cluster_id`
+        if journal.facts.get("cluster") == name and has_new_data:
             yield int(journal.facts["revision"])

@@ -25,7 +25,7 @@ def is_db_current(plan: ClusterPlan, journal: Journal) -> bool:
     """Whether the new db exists, and has everything that the surviving member has now."""
     if not plan.has_new_db or not os.path.exists(journal.path(NEW_DB)):
         return False
-    (log,) = read_positions([plan.host_of(plan.source)])
+    (log,) = read_positions([plan.host_of(plan.survivor)])
     copy = copied_log(plan, journal)
     if copy.end != plan.applied_log:
         return False  # the db was made from an earlier copy
@@ -42,15 +42,15 @@ def newer_logs(
 
     A member without a readable log cannot be the source. If its db file is ahead, the data gate states that loss.
     """
-    if plan.is_fixed:  # the operator has named the source with --from
-        hosts = [host for host in hosts if host.name == plan.source]
+    if plan.is_survivor_named:  # the operator has named the source with --from
+        hosts = [host for host in hosts if host.name == plan.survivor]
     copy = copied_log(plan, journal)
     logs = read_positions(hosts, or_ask=cluster)
     return [log for log in logs if log.cluster_id == copy.cluster_id and KeptLog(copy).lacks(log)]
 
 
 def copied_log(plan: ClusterPlan, journal: Journal) -> DataPosition:
-    return read_copy(plan.source, journal.path(COPY))
+    return read_copy(plan.survivor, journal.path(COPY))
 
 
 def planned_first(logs: Sequence[DataPosition], source: str) -> list[DataPosition]:

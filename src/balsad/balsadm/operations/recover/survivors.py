@@ -3,8 +3,10 @@
 A survivor's log extends past its commit index, and some of those entries were acknowledged. So all of it is applied,
 whereas `etcd --force-new-cluster` would truncate it.
 
-A rebuild calls `survey`, `choose` and `db_of`, in this order. As in Raft, the term counts first: of two logs that end
-at term 2, index 90 and at term 3, index 80, the second is newer.
+A rebuild calls `survey`, `choose_survivor` and `apply_whole_log`, in this order. As in Raft, the term counts first: of
+two logs that end at term 2, index 90 and at term 3, index 80, the second is newer.
+
+The simulator (sim/rebuild.py) calls `commit_whole_log` instead of `apply_whole_log`.
 """
 
 from __future__ import annotations
@@ -40,7 +42,7 @@ def survey(hosts: Sequence[HostWork], directory: str, or_ask: ClusterClient | No
     return read_positions([work.host for work in hosts], directory, or_ask=or_ask)
 
 
-def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = "") -> Survivor:
+def choose_survivor(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = "") -> Survivor:
     """Return the member named `wanted`, or else the one with the newest log, preferably of the cluster `cluster_id`.
 
     An empty `wanted` or `cluster_id` states no preference.
@@ -68,13 +70,13 @@ def choose(survivors: Sequence[Survivor], wanted: str = "", cluster_id: str = ""
 def _unreadable(candidates: Sequence[Survivor]) -> Problem:
     """Return the refusal for members without a readable log. For a running pod, the caller can open its files."""
     for survivor in candidates:
-        if survivor.is_reported:
+        if survivor.is_reported:  # through the API, because its files are in use
             return FilesInUse(survivor.in_use_on, survivor.name)
     reasons = "; ".join(f"{survivor.name}: {survivor.reason}" for survivor in candidates)
     return NoSurvivor("no-survivor", code=REFUSED, reason=reasons)
 
 
-def db_of(data_dir: str, scratch: str, path: str) -> int:
+def apply_whole_log(data_dir: str, scratch: str, path: str) -> int:
     """Write a db file with everything in a stopped member's log and db; its data dir is not changed.
 
     Returns the number of entries above the commit index. Raises Problem if anything would be lost.

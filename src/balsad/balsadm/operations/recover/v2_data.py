@@ -89,15 +89,19 @@ class V2Comparison:
         return self._states[key]
 
     def losses(
-        self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition], kept: V2State, log: DataPosition | None
+        self,
+        hosts: Sequence[MemberHost],
+        positions: Sequence[DataPosition],
+        kept: V2State,
+        source_log: DataPosition | None,
     ) -> list[V2Loss]:
         """Return a loss for each member with v2 keys that `kept` lacks.
 
-        `log` is the source's, if all its v2 keys are kept. Members that are behind it are skipped; with None, none is.
+        Pass `source_log` only if all v2 keys of the source are kept. Members that are behind it are then skipped.
         """
         members = []
         for host, position in zip(hosts, positions, strict=True):
-            if log is None or not _is_covered(position, log):
+            if source_log is None or not _is_covered(position, source_log):
                 members.append((host, position))
         results = on_all(members, lambda member: self._loss_of(*member, kept))
         return [loss for loss in results if loss is not None]

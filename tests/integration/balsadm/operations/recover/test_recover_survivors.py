@@ -22,7 +22,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
-from balsad.balsadm.operations.recover.survivors import Survivor, choose, db_of, survey
+from balsad.balsadm.operations.recover.survivors import Survivor, apply_whole_log, choose_survivor, survey
 from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.balsadm.texts.commands import commands_in
 from balsad.base.ports import HeldPort
@@ -52,13 +52,13 @@ BROKEN = Survivor(name="m9", reason="no such file or directory")
 def test_the_most_advanced_wal_is_selected(
     survivors: list[Survivor], wanted: str, cluster_id: str, chosen: str
 ) -> None:
-    assert choose(survivors, wanted, cluster_id).name == chosen
+    assert choose_survivor(survivors, wanted, cluster_id).name == chosen
 
 
 def test_an_unreadable_wal_is_never_selected() -> None:
     for wanted in ("", "m9"):
         with pytest.raises(Problem, match="no such file or directory"):
-            choose([BROKEN], wanted)
+            choose_survivor([BROKEN], wanted)
 
 
 def test_a_missing_wal_error_names_the_searched_path(tmp_path: Path) -> None:
@@ -109,7 +109,7 @@ def test_no_index_outlives_the_stage_that_has_built_it(tmp_path: Path) -> None:
     gc.disable()
     try:
         before = count_stores()
-        db_of(str(tmp_path / "data"), str(tmp_path / "work"), source)
+        apply_whole_log(str(tmp_path / "data"), str(tmp_path / "work"), source)
         assert count_stores() <= before
         compact_source(source, "m1", target, 0, moves_it=True)
         assert count_stores() <= before
@@ -148,13 +148,13 @@ def test_members_that_bootstrapped_again_under_their_old_names_are_distinguished
 
     for survivors in ([old, anew], [replace(anew, index=2000, commit=2000), old]):
         with pytest.raises(Problem) as caught:
-            choose(survivors)
+            choose_survivor(survivors)
         assert (caught.value.id, caught.value.code) == ("two-histories", 3)
-        assert choose(survivors, "m1") is old
+        assert choose_survivor(survivors, "m1") is old
 
     behind = Survivor(name="m3", cluster_id=0xA, term=2, index=800, commit=700, terms=old.terms)
     ahead = replace(old, term=3, index=950, terms=(*old.terms, (901, 3)))
-    assert choose([old, behind, ahead]) is ahead
+    assert choose_survivor([old, behind, ahead]) is ahead
 
 
 @pytest.mark.long
@@ -206,7 +206,7 @@ def test_a_symlinked_wal_is_copied(tmp_path: Path) -> None:
 
 def test_without_a_readable_log_the_choice_of_a_repair_is_left_to_recover() -> None:
     with pytest.raises(Problem) as caught:
-        choose([BROKEN])
+        choose_survivor([BROKEN])
 
     assert not caught.value.next_commands
     assert list(commands_in(f"problem.{caught.value.id}", caught.value.facts)) == ["balsadm recover"]

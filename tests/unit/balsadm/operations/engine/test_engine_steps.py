@@ -52,9 +52,18 @@ def test_a_plan_round_trips_through_the_journal(tmp_path: Path) -> None:
     host = MemberHost(
         name="m1", peer_urls=("http://a:1",), manifest="/etc/kubernetes/manifests/etcd.yaml", is_certain=True
     )
-    plan = ClusterPlan(hosts=(host,), members=("m1",), stamp="20261218-153100", token="t", source="m1")
+    plan = ClusterPlan(hosts=(host,), members=("m1",), stamp="20261218-153100", token="t", survivor="m1")
 
     assert plan_of(ClusterPlan, journal(tmp_path, facts_of(plan))) == plan
+
+
+def test_renamed_fields_keep_their_keys_in_the_journal(tmp_path: Path) -> None:
+    rebuild = facts_of(ClusterPlan(hosts=(), members=(), stamp="", token=""))
+    member = plan_of(MemberPlan, journal(tmp_path, RELEASED | {"print": "/scripts"}))
+
+    assert rebuild.keys() >= {"cluster_id", "known", "reached", "source", "is_fixed", "tail"}
+    assert rebuild.keys() >= {"made_id", "has_v2_keys", "keeps_v2", "new_cluster_id"}
+    assert member.script_dir == facts_of(member)["print"] == "/scripts"
 
 
 def test_a_repair_begun_by_an_earlier_release_resumes(tmp_path: Path) -> None:

@@ -35,7 +35,7 @@ def test_an_unlisted_host_that_cannot_be_read_is_named_once(
     finder = HostFinder(session=session, output=output, cluster=Mock(), request=request)
 
     for _ in range(2):  # the plan is checked again after its confirmation
-        assert finder.detect_members(None).known.members == (MEMBER,)
+        assert finder.detect_members(None).membership.members == (MEMBER,)
 
     assert [note.facts["name"] for note in output.notes] == expected
     assert all("/var/lib/etcd" in output.text(note.text_id, **note.facts) for note in output.notes)
