@@ -64,13 +64,24 @@ def are_missing(machine: Machine, paths: Sequence[str]) -> bool:
 
 
 def file_size(machine: Machine, path: str) -> int:
-    """0 for a file that does not exist."""
+    """0 for a file that does not exist, or cannot be looked up. `read_error` distinguishes them."""
     return int(machine.run(_SCRIPT.call("file_size", path)))
 
 
 def read_blocks(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> bytes:
-    """Fewer at the end of the file."""
+    """Fewer at the end of the file, and after an error. `read_error` distinguishes them."""
     return bytes.fromhex(machine.run(_SCRIPT.call("read_blocks", path, block_bytes, first, count)))
+
+
+def read_error(machine: Machine, path: str, block_bytes: int, first: int, count: int) -> str | None:
+    """Return why these blocks cannot be read; None if they can, or the file does not exist."""
+    lines = machine.run(_SCRIPT.call("read_error", path, block_bytes, first, count)).splitlines()
+    return lines[0].removeprefix("dd: ") if lines else None
+
+
+def denied_data_path(machine: Machine, data_dir: str, wal_dir: str) -> str | None:
+    """Find a file or directory whose permissions keep balsadm from reading a member's db file or WAL."""
+    return machine.run(_SCRIPT.call("denied_data_path", data_dir, wal_dir)) or None
 
 
 def file_access(machine: Machine, path: str) -> tuple[int, int, int]:

@@ -1,9 +1,15 @@
-"""A lookup in an unreadable db file fails, so that the screen can report it."""
+"""A file that cannot be read is reported with the cause, and is not mistaken for a missing or damaged one."""
+
+import os
+import shlex
 
 import pytest
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_or_fail, read_surviving_puts
 
 
@@ -18,3 +24,55 @@ def test_the_failure_names_the_file(content, tmp_path):
         read_surviving_puts(5, host, str(db))
 
     assert forward.value.facts["path"] == reverse.value.facts["path"] == str(db)
+
+
+@pytest.fixture
+def read_member(tmp_path):
+    for name in ("snap/db", "wal/0000000000000000-0000000000000000.wal"):
+        path = tmp_path / "member" / name
+        path.parent.mkdir(parents=True)
+        path.write_bytes(bytes(32768))
+    return lambda: read_positions([MemberHost(name="m1", data_dir=str(tmp_path))], str(tmp_path / "scratch"))[0]
+
+
+def wrap_scripts(monkeypatch, wrap):
+    run = Machine.run
+    monkeypatch.setattr(Machine, "run", lambda self, script, **options: run(self, wrap(script), **options))
+
+
+@pytest.mark.parametrize("pattern", ["member", "member/snap", "member/snap/db", "member/wal", "member/wal/*.wal"])
+def test_a_missing_permission_is_no_damage(pattern, read_member, tmp_path, monkeypatch):
+    if os.geteuid() == 0:
+        unprivileged = ["setpriv", "--inh-caps=-all", "--bounding-set=-all", "sh", "-c"]
+        wrap_scripts(monkeypatch, lambda script: shlex.join([*unprivileged, script]))
+    (path,) = tmp_path.glob(pattern)
+    path.chmod(0)
+
+    with pytest.raises(PermissionMissing) as refusal:
+        read_member()
+
+    path.chmod(0o700)
+    assert refusal.value.facts["path"] == str(path)
+
+
+def test_a_disk_error_is_damage_with_its_own_reason(read_member, monkeypatch):
+    wrap_scripts(monkeypatch, lambda script: f"dd() {{ echo 'dd: db: Input/output error' >&2; return 1; }}\n{script}")
+
+    assert "Input/output error" in read_member().db_reason
+
+
+@pytest.mark.parametrize("program", ["dd", "od"])
+def test_a_missing_program_is_no_damage(program, read_member, monkeypatch):
+    wrap_scripts(monkeypatch, lambda script: f"{program}() {{ return 127; }}\n{script}")
+
+    with pytest.raises(HostFailed):
+        read_member()
+
+
+def test_a_db_that_cannot_be_looked_up_is_not_missing(read_member, tmp_path):
+    db = tmp_path / "member/snap/db"
+    db.unlink()
+    assert not read_member().db_reason
+
+    db.symlink_to(db)
+    assert read_member().db_reason

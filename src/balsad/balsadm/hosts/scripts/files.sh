@@ -18,6 +18,27 @@ file_size() { if [ -e "$1" ]; then stat -L -c %s "$1"; else echo 0; fi; }
 # PATH BLOCK-BYTES FIRST COUNT
 read_blocks() { dd if="$1" bs="$2" skip="$3" count="$4" 2> /dev/null | od -An -v -tx1; }
 
+# PATH BLOCK-BYTES FIRST COUNT. Prints why `read_blocks` fails, unless the file does not exist.
+read_error() {
+    if [ -p "$1" ] || [ -c "$1" ]; then return; fi  # reading it could block
+    message=$(LC_ALL=C dd if="$1" bs="$2" skip="$3" count="$4" 2>&1 > /dev/null)
+    case $?:$message in
+        0:* | 1:*'No such file'* | 1:*'Not a directory'*) ;;
+        1:*) printf '%s\n' "$message" ;;
+        *) printf '%s\n' "$message" >&2; return 1 ;;  # dd is missing, or was killed
+    esac
+}
+
+# DATA-DIR WAL-DIR
+denied_data_path() {
+    for path in "$1/member" "$1/member/snap" "$1/member/snap/db" "$2" "$2"/*.wal; do
+        # Behind a closed directory, a file seems not to exist.
+        while [ ! -e "$path" ] && [ "$path" != "${path%/*}" ]; do path=${path%/*}; done
+        if [ -d "$path" ] && [ ! -x "$path" ]; then printf '%s\n' "$path"; return; fi
+        if { [ -f "$path" ] || [ "$path" = "$2" ]; } && [ ! -r "$path" ]; then printf '%s\n' "$path"; return; fi
+    done
+}
+
 # PATH USER USER-WITH-THE-GROUP
 set_owner() { chown "$2:$(id -g "$3")" "$1"; }
 

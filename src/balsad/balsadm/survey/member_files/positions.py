@@ -1,7 +1,10 @@
 """The position of a member's data, read from its own files: its cluster, its log, its revision and its member list.
 
-The member may be running or stopped. Nothing is changed. Damage is no error: it becomes the position's `reason` or
-`db_reason`. Where a running member's files are in use, a plan uses what its API reports instead.
+The member may be running or stopped. Nothing is changed. If the files cannot be read:
+
+    invalid content, or a disk error    etcd cannot use them either: the position has a `reason` or a `db_reason`
+    a missing permission                they may be intact, so no repair may give them up: raises PermissionMissing
+    a running pod uses them             the position is what its API reports, or FilesInUse is raised
 
 The db file is read in place, a few pages of it. The log is copied here, and local_positions.py combines the two.
 """
@@ -20,9 +23,11 @@ from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.evidence import PermissionMissing
+from balsad.balsadm.hosts.files import denied_data_path
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import (
     DbState,
@@ -32,7 +37,7 @@ from balsad.balsadm.survey.member_files.local_positions import (
     read_log_end,
 )
 from balsad.balsadm.survey.member_files.member_list import read_stored_members, stored_members
-from balsad.balsadm.survey.member_files.remote_db import read_db
+from balsad.balsadm.survey.member_files.remote_db import UnreadableDb, read_db
 from balsad.errors import RequestError
 from balsad.server.env.real import real_env
 
@@ -53,7 +58,7 @@ _position_cache: Final[dict[tuple[str, str, str], DataPosition]] = {}
 def read_positions(
     hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None
 ) -> list[DataPosition]:
-    """Read the files of these members. Raises Problem for an unreachable host, and OSError.
+    """Read the files of these members. Raises Problem if a host fails or denies access, and OSError.
 
     `directory` briefly holds a copy of each log. A member whose files are in use is asked through `or_ask`. Without
     that, it raises FilesInUse.
@@ -103,14 +108,25 @@ def _read_host(host: MemberHost, directory: str) -> DataPosition:
         return replace(_position_cache[key], name=host.name)
     try:
         db = read_db(host, read_db_state) or DbState()
-    except (HostUnreachable, FilesInUse):
-        raise
-    except Problem as problem:
-        db = DbState(reason=str(problem.facts.get("reason", problem.id)))
+    except UnreadableDb as problem:
+        db = DbState(reason=str(problem.facts["reason"]))
     position = replace(_with_log(host, db, directory), fingerprint=fingerprint)
     if position.has_log and not position.db_reason:
         _position_cache[key] = position
+    else:
+        _require_permission(host)
     return position
+
+
+def _require_permission(host: MemberHost) -> None:
+    if host.pod:
+        return  # `placement.fingerprint` has checked that
+    if path := denied_data_path(machine_of(host), host.data_dir, _wal_dir(host)):
+        raise PermissionMissing(host, path)
+
+
+def _wal_dir(host: MemberHost) -> str:
+    return host.wal_dir or f"{host.data_dir}/member/wal"
 
 
 def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPosition:
@@ -134,5 +150,5 @@ def _with_log(host: MemberHost, db: DbState, directory: str, *, is_untrusted: bo
             return replace(db.position(host.name), reason=str(problem.facts["reason"]))
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=None)
         position = read_local_log(real_env().disk, host.name, copy, db)
-    reason = position.reason.replace(copy, host.wal_dir or f"{host.data_dir}/member/wal")
+    reason = position.reason.replace(copy, _wal_dir(host))
     return replace(position, written=written, reason=reason)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.files import file_size, read_blocks
+from balsad.balsadm.hosts.files import file_size, read_blocks, read_error
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
@@ -28,14 +28,23 @@ _REVISION_MAX: Final = 1 << 53
 """Pages have no checksums. A higher number is damage, and a cluster that continued from it could overflow."""
 
 
+class UnreadableDb(Problem):
+    """The host works, but the file has invalid content, or the operating system does not return it."""
+
+    def __init__(self, path: str, reason: str) -> None:
+        super().__init__("system", path=path, reason=reason)
+
+
 class _RemoteFile:
-    """A file on a host. A missing file is empty."""
+    """Takes the place of the memory map of a bbolt `View`. A missing file is empty. A read error is a ValueError."""
 
     def __init__(self, machine: Machine, path: str) -> None:
         self._machine = machine
         self._path = path
         self._size = file_size(machine, path)
-        self._slices: dict[tuple[int, int], bytes] = {}
+        self._cache: dict[tuple[int, int], bytes] = {}
+        if self._size == 0:
+            self._raise_read_error(first_block=0, count=1)
 
     def __len__(self) -> int:
         return self._size
@@ -46,21 +55,28 @@ class _RemoteFile:
         end_block = math.ceil(index.stop / _BLOCK_BYTES)
         if end_block <= _HEAD_BLOCKS:
             first_block, end_block = 0, _HEAD_BLOCKS
-        blocks = (first_block, end_block)
-        if blocks not in self._slices:
-            count = end_block - first_block
-            self._slices[blocks] = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)
+        count = end_block - first_block
+        if (first_block, count) not in self._cache:
+            self._cache[first_block, count] = read_blocks(self._machine, self._path, _BLOCK_BYTES, first_block, count)
         offset = first_block * _BLOCK_BYTES
-        return self._slices[blocks][index.start - offset : index.stop - offset]
+        data = self._cache[first_block, count][index.start - offset : index.stop - offset]
+        if index.start + len(data) < min(index.stop, self._size):
+            self._raise_read_error(first_block, count)
+        return data
+
+    def _raise_read_error(self, first_block: int, count: int) -> None:
+        """Ask the host whether bytes are missing because of an error, and not because the file ends."""
+        if error := read_error(self._machine, self._path, _BLOCK_BYTES, first_block, count):
+            raise ValueError(error)
 
     def close(self) -> None:
-        self._slices.clear()
+        self._cache.clear()
 
 
 def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
     """Call `read` with the member's db file, or with the one at `path` on its host.
 
-    Returns None if the file is missing or empty. Raises Problem if it is damaged, or the host cannot be read.
+    Returns None if the file is missing or empty. Raises UnreadableDb, or another Problem if the host fails.
     """
     path = path or f"{host.data_dir}/member/snap/db"
     for _ in range(_ATTEMPTS):
@@ -73,7 +89,7 @@ def read_db(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | 
             return read(view)
         except (StorageError, ValueError, LookupError, TypeError, struct.error) as error:
             reason = str(error)
-    raise Problem("system", path=path, reason=reason)
+    raise UnreadableDb(path, reason)
 
 
 def plausible_revision(view: View) -> int:
