@@ -54,7 +54,12 @@ class Membership:
     at: str = ""
     """The time at which it was learned."""
     told_by: str = ""
-    """The ID of the member that reported the list, if a single member did."""
+    """The stored name of `responder_id`."""
+
+    @property
+    def responder_id(self) -> str:
+        """The ID of the server that has responded with this list; empty if it is not from a single response."""
+        return self.told_by
 
     @property
     def places(self) -> set[tuple[str, tuple[str, ...]]]:
@@ -118,7 +123,8 @@ def newest(found: Iterable[Membership], cluster_id: str = "") -> Membership | No
     ]
 
     def rank(item: Membership) -> tuple[int, ...]:
-        return item.cluster_id == cluster_id, counts[item.cluster_id], len(item.members), bool(item.told_by), item.index
+        responds = bool(item.responder_id)
+        return item.cluster_id == cluster_id, counts[item.cluster_id], len(item.members), responds, item.index
 
     return max(latest, key=rank, default=None)
 

@@ -53,6 +53,7 @@ class DataOrigin:
     is_restored: bool = False
     """Whether the data still shows that it was made from a snapshot."""
     record: SettledRecord | None = None
+    has_unreadable_record: bool = False
 
 
 def read_origin(host: MemberHost) -> DataOrigin | None:
@@ -63,18 +64,25 @@ def read_origin(host: MemberHost) -> DataOrigin | None:
 
 def parse_origin(output: str) -> DataOrigin | None:
     times: dict[str, list[float]] = defaultdict(list)
-    record = None
+    record, has_unreadable_record = None, False
     for line in output.split("\n"):
         kind, _, value = line.partition(" ")
         if kind == "record":
             record = parse_record(value)
+            has_unreadable_record = record is None
         elif value.isdecimal() and int(value):  # for an unknown birth time, `stat` prints 0, ? or W
             times[kind].append(float(value))
     if not times["modified"]:
         return None
     created_at = min(times["born"] or times["modified"])
     placed_at = max([created_at, *times["moved"]])
-    return DataOrigin(created_at=created_at, placed_at=placed_at, is_restored=bool(times["restored"]), record=record)
+    return DataOrigin(
+        created_at=created_at,
+        placed_at=placed_at,
+        is_restored=bool(times["restored"]),
+        record=record,
+        has_unreadable_record=has_unreadable_record,
+    )
 
 
 def write_record(host: MemberHost, record: SettledRecord) -> None:

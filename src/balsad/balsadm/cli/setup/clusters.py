@@ -63,7 +63,7 @@ def add(context: Context) -> None:
     cluster_file.add(path, name, settings, make_default=is_default)
     known = cluster_file.KnownCluster(name=name, path=path, settings=settings)
     context.session.connection = replace(connection, cluster=known)
-    is_up = bool(membership.told_by) or ("id" in settings and "kubernetes" in settings)
+    is_up = bool(membership.responder_id) or ("id" in settings and "kubernetes" in settings)
     if is_up:
         with suppress(Problem):
             context.session.probe()  # records the members, for use when the cluster is unreachable

@@ -308,7 +308,7 @@ def _with_majority(
     positions: Sequence[DataPosition], responses: Sequence[Membership], running: Collection[str]
 ) -> list[DataPosition]:
     """The members of clusters of which a majority responds or is `running`. One of an unknown cluster may be alone."""
-    alive = {(response.cluster_id, response.told_by) for response in responses}
+    alive = {(response.cluster_id, response.responder_id) for response in responses}
     alive |= {(f"{log.cluster_id:x}", f"{log.member_id:x}") for log in positions if log.name in running}
 
     def serves(position: DataPosition) -> bool:

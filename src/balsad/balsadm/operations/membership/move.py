@@ -286,7 +286,7 @@ class MoveMember(MembershipChange[MovePlan]):
         self._await_reachable()
         # A proxy accepts connections even while the member is stopped.
         if is_open and not any(
-            response.told_by == f"{plan.member_id:x}"
+            response.responder_id == f"{plan.member_id:x}"
             for response in self.cluster.memberships(
                 [addresses.with_host(own, addresses.host_of(url)) for own in plan.client_urls]
             )

@@ -3,13 +3,16 @@
 Repairs call it to learn which hosts they must change, and a survey calls it if no endpoint supplies the member list.
 It takes the first of these that yields members:
 
-    1. the list that a serving cluster reports
-    2. the newest list in the responses and in the files on the hosts, completed from the record
-    3. the same, starting from the list in the files of this machine's member
+    1. the list that a cluster with a quorum reports
+    2. the newest list in any response or in the files on the hosts, completed from the record
+    3. the same, with the list in the files of this machine's member in place of the record
     4. a list that can be salvaged from damaged files
 
-The record is the member list as balsadm has last seen it. It adds those that the files are too old to know.
-The evidence is all that the search has found so far: each call of a `RosterSearch` adds to its `evidence` in place.
+The *record* is the member list as balsadm has last seen it. The *evidence* is all that `RosterSearch` has read.
+
+Example of 2: all members are stopped. The only endpoint leads to n1, whose files list n1 and n2. The record is newer,
+and also has n3, so the members are n1, n2 and n3. If the cluster file also names a host n4 that is unreachable, and
+too few logs were read to rule out that it has joined, n4 is `unexamined`.
 """
 
 from __future__ import annotations
@@ -33,72 +36,83 @@ from balsad.balsadm.survey.member_search.roster_unexamined import find_declared_
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Roster:
-    """The result. `unstarted`, `unexamined` and `declared_gone` are filled only if the hosts supplied the list."""
+    """The members, and what a repair must know before it relies on that list."""
 
     membership: Membership = field(default_factory=Membership)
-    """The members that have started at least once; none if there is no evidence and no record."""
-    unstarted: Sequence[KnownMember] = ()
-    """The other voters in the files' member list. They have no names, but count for the quorum."""
+    """The members that have started at least once. It is empty if none was found."""
     responses: Sequence[Membership] = ()
-    """What each responding server reported, of any cluster."""
+    """The member list of each server that has responded, of any cluster."""
+
+    # ---- other clusters at the same addresses
     strays: Sequence[KnownMember] = ()
-    """Servers with data of another cluster or history at this cluster's addresses. A new cluster must stop them."""
-    unexamined: Sequence[tuple[KnownMember, Problem]] = ()
-    """Unreachable hosts that may have a member whose name or existence no examined member knows."""
-    declared_gone: Sequence[KnownMember] = ()
-    """Such hosts that the operator has declared lost."""
-    unreadable: Sequence[tuple[KnownMember, Problem]] = ()
-    """Hosts, of members or not, that respond but could not be searched for data."""
+    """Unlisted servers with data of another cluster or history. A rebuild must stop them too."""
     rival_id: str = ""
-    """The ID of another cluster for which there is as much evidence; empty if there is none."""
+    """The ID of a cluster that the operator may equally well mean, or empty. A rebuild then needs `--from`."""
+
+    # ---- what the list may lack; all empty if a quorum has supplied it
+    unstarted: Sequence[KnownMember] = ()
+    """Voters that were added, and are not known to have started. They have no names, but count for the quorum."""
+    unexamined: Sequence[tuple[KnownMember, Problem]] = ()
+    """Unreachable hosts that may have a further member, each with its failure. They block a rebuild."""
+    declared_gone: Sequence[KnownMember] = ()
+    """The hosts and nameless members that the operator has given up with `--gone`, so that they block nothing."""
+    unreadable: Sequence[tuple[KnownMember, Problem]] = ()
+    """Hosts that respond but could not be searched for data, each with its failure. A rebuild warns about them."""
     in_use: Sequence[MemberHost] = ()
-    """Running members that give no evidence, because they do not respond and their files are in use."""
+    """Running pods that do not respond, and whose files cannot be read without the operator's consent."""
 
 
 def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collection[str] = ()) -> Roster:
     """Determine the members. The hosts of those in `gone` are not contacted. Raises Problem, OSError."""
     search = RosterSearch(session, cluster, gone)
-    evidence = search.evidence
-    if roster := _search_members(session, search, gone):
+    if roster := _from_quorum(search):
+        return roster
+    evidence = search.visit_hosts()
+    if roster := _from_newest_list(session, evidence, gone):
         return roster
 
     has_local_member = session.connection.detected is not None
-    has_record_or_data = bool(evidence.record.members or evidence.data)
-    if has_local_member and not has_record_or_data:
-        # If this machine has lost its address, no endpoint leads to its data. Its own list then serves as the record.
+    if has_local_member and not evidence.record.members and not evidence.data:
+        # If this machine has lost its address, no endpoint leads to its data. Its own files still name its peers.
         search.adopt_local_list()
-        if roster := _search_members(session, search, gone):
+        if roster := _from_quorum(search):
+            return roster
+        evidence = search.visit_hosts()
+        if roster := _from_newest_list(session, evidence, gone):
             return roster
     return _build_roster(evidence, salvage_member_list(evidence.data))
 
 
-def _search_members(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:
-    """Ask the servers and, unless a quorum confirms their list, the hosts. Returns None if no member is found."""
-    evidence = search.evidence
-    search.ask_servers()  # adds the servers' lists to `evidence`
-    newest = newest_list(evidence)
-    if search.is_confirmed_by_quorum(newest):
-        return _build_roster(evidence, replace(newest, members=only_named(newest.members)))
-
-    search.visit_hosts()  # adds the lists in the hosts' files, so the newest list must be selected again
-    newest = newest_list(evidence)
-    started_or_recorded = with_recorded_members(evidence, newest, started_members(evidence, newest))
-    if not started_or_recorded:
+def _from_quorum(search: RosterSearch) -> Roster | None:
+    """Ask the servers for their member list. Returns None unless a quorum confirms it."""
+    evidence = search.ask_servers()
+    listed = newest_list(evidence)
+    if not search.is_confirmed_by_quorum(listed):
         return None
-    # The cluster ID and the index come from the newest list or, if that is empty, from the record.
-    completed_list = replace(newest if newest.members else evidence.record, members=tuple(started_or_recorded))
-    voters = [member for member in newest.members if not member.is_learner]
-    nameless_voters = [voter for voter in voters if not voter.name]
-    unexamined = find_unexamined_hosts(session, evidence, newest, started_or_recorded)
+    return _build_roster(evidence, replace(listed, members=only_named(listed.members)))
+
+
+def _from_newest_list(session: ClusterSession, evidence: RosterEvidence, gone: Collection[str]) -> Roster | None:
+    """Complete a list that may be out of date, and say what it may still lack. Returns None without any member."""
+    listed = newest_list(evidence)
+    members = with_recorded_members(evidence, listed, started_members(evidence, listed))
+    if not members:
+        return None
+    origin = listed if listed.members else evidence.record  # supplies the cluster ID and the index
+    roster = _build_roster(evidence, replace(origin, members=tuple(members)))
+
+    nameless_voters = [member for member in listed.members if not member.name and not member.is_learner]
+    unexamined = find_unexamined_hosts(session, evidence, listed, members)
     return replace(
-        _build_roster(evidence, completed_list),
-        unstarted=[member for member in nameless_voters if not is_among(member, started_or_recorded)],
-        unexamined=[(lead, problem) for lead, problem in unexamined if lead.name not in gone],
-        declared_gone=find_declared_gone(evidence, newest, gone),
+        roster,
+        unstarted=[voter for voter in nameless_voters if not is_among(voter, members)],
+        unexamined=[(host, failure) for host, failure in unexamined if host.name not in gone],
+        declared_gone=find_declared_gone(evidence, listed, gone),
     )
 
 
 def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
+    """Combine these members with the other clusters and the unread hosts in the evidence."""
     members = tuple(sorted(membership.members, key=lambda member: member.name))
     rival_id = tied_cluster_id(evidence, membership)
     return Roster(
@@ -107,5 +121,5 @@ def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
         strays=find_strays(evidence, membership, rival_id),
         unreadable=list(evidence.unreadable.items()),
         rival_id=rival_id,
-        in_use=[data.host for data in evidence.data if data.position.is_reported and not data.position.has_log],
+        in_use=[data.host for data in evidence.data if data.is_silent_pod],
     )

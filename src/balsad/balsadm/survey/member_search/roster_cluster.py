@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.survey.member_search.roster_evidence import FoundData, RosterEvidence, is_among
 
@@ -33,7 +34,7 @@ class _Support(NamedTuple):
     """How many of its `servers` were found at an endpoint or a host that the cluster file names."""
     servers: int
     rebuilt_at: int
-    """The revision at which balsadm has rebuilt it, or 0. The replaced cluster may survive on a removed member."""
+    """The revision of its last known rebuild, or 0. The cluster that it replaced may survive on a removed member."""
     listed_members: int
 
 
@@ -54,7 +55,7 @@ def _may_be_ours(evidence: RosterEvidence, support: _Support) -> bool:
     """Whether the best cluster that was found is acceptable. It may be the best only because ours has left no data."""
     if support.has_id_of_cluster_file:
         return True
-    if evidence.wanted_id and evidence.record.cluster_id == evidence.wanted_id:
+    if evidence.id_in_cluster_file and evidence.record.cluster_id == evidence.id_in_cluster_file:
         return False  # the cluster file and the record agree on another ID
     if support.is_identified:
         return True
@@ -65,7 +66,7 @@ def tied_cluster_id(evidence: RosterEvidence, selected: Membership) -> str:
     """Return the ID of another cluster that has writes and as much support as the selected one; or an empty string."""
     if not selected.cluster_id:
         return ""
-    if selected.cluster_id == evidence.wanted_id:
+    if selected.cluster_id == evidence.id_in_cluster_file:
         return ""  # the cluster file has decided
     with_writes = [data for data in evidence.data if data.is_exact and data.position.has_writes]
     for data in with_writes:
@@ -80,11 +81,14 @@ def _is_of_other_cluster(data: FoundData, selected: Membership) -> bool:
 
 
 def _is_tied(evidence: RosterEvidence, selected: Membership, other: FoundData) -> bool:
-    """Whether the cluster of this data has the same support. The length of our list counts only against its members.
+    """Whether the cluster of this data may have as much support. Our longer list counts only against its own members.
 
     All else being equal, {n1, n2, n3} wins against a cluster of only n3, but is tied with a cluster of only n4.
     """
     ours, theirs = _support(evidence, selected.cluster_id), _support(evidence, other.cluster_id)
+    if isinstance(evidence.rebuilt_at(other.cluster_id), Unknown):
+        # It may be the later rebuild, so only the stronger criteria can decide against it.
+        return ours._replace(rebuilt_at=0, listed_members=0) == theirs._replace(rebuilt_at=0, listed_members=0)
     if is_among(evidence.owner_of(other), selected.members):
         return ours == theirs
     return ours._replace(listed_members=0) == theirs._replace(listed_members=0)
@@ -106,16 +110,17 @@ def _support(evidence: RosterEvidence, cluster_id: str) -> _Support:
     directories = evidence.intact_data(cluster_id)
     exact_directories = [data for data in directories if data.is_exact]
 
-    server_ids = {response.told_by for response in responses}  # the IDs of the servers that have responded
+    server_ids = {response.responder_id for response in responses}
     server_ids |= {data.member_id for data in exact_directories}
-    ids_in_file = {response.told_by for response in responses if response.source in evidence.endpoints}
+    ids_in_file = {response.responder_id for response in responses if response.source in evidence.endpoints}
     ids_in_file |= {data.member_id for data in exact_directories if _is_in_cluster_file(evidence, data)}
+    rebuilt_at = evidence.rebuilt_at(cluster_id)
     return _Support(
-        has_id_of_cluster_file=cluster_id == evidence.wanted_id,
+        has_id_of_cluster_file=cluster_id == evidence.id_in_cluster_file,
         is_identified=bool(server_ids) or cluster_id == evidence.record.cluster_id,
         has_writes=not directories or any(data.position.has_writes for data in directories),
         servers_in_cluster_file=len(ids_in_file),
         servers=len(server_ids),
-        rebuilt_at=evidence.rebuilt_at.get(cluster_id, 0),
+        rebuilt_at=rebuilt_at if isinstance(rebuilt_at, int) else 0,  # `_is_tied` allows for an unknown one
         listed_members=len(_newest_list_of(evidence, cluster_id).members),
     )

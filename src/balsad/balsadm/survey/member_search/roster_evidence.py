@@ -1,6 +1,6 @@
 """What the search for the members has found: the servers' responses, and the data directories on the hosts.
 
-Only `roster_search.py` writes it. The evidence may be of several clusters, among which `roster_cluster.py` selects.
+`roster_search.py` builds it. The evidence may be of several clusters, among which `roster_cluster.py` selects.
 
 A lead is a name or an address at which the search has looked for a member. The record is the member list as balsadm
 has last seen it. Cluster IDs and member IDs are hexadecimal.
@@ -8,11 +8,12 @@ has last seen it. Cluster IDs and member IDs are hexadecimal.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -30,12 +31,22 @@ class FoundData:
     """False if only its name or port fits the lead, so that it may belong to a neighbour."""
 
     @property
+    def directory(self) -> tuple[str, str]:
+        """Its ssh address and its path. Several leads may point to one directory."""
+        return self.host.ssh, self.host.data_dir
+
+    @property
     def cluster_id(self) -> str:
         return f"{self.position.cluster_id:x}"
 
     @property
     def member_id(self) -> str:
         return f"{self.position.member_id:x}"
+
+    @property
+    def is_silent_pod(self) -> bool:
+        """Whether nothing is known about it, because a pod uses its files and does not report its status."""
+        return self.position.is_reported and not self.position.has_log
 
     @property
     def membership(self) -> Membership:
@@ -45,29 +56,38 @@ class FoundData:
         return Membership(cluster_id=self.cluster_id, index=index, members=position.members, source=self.host.name)
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
+class RebuildReading:
+    """What the file `balsad-settled` in a data directory says about the start of its cluster."""
+
+    data: FoundData
+    revision: int | Unknown | None
+    """The revision at which balsadm has rebuilt the cluster; None if this directory records no rebuild."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RosterEvidence:
     # ---- known before the search
     given_endpoints: tuple[str, ...]
     host_names: tuple[str, ...]
     """The names in the cluster file's `hosts`."""
-    wanted_id: str
+    id_in_cluster_file: str
     """The cluster file's `id`; empty if it has none."""
     saved_record: Membership
     """The members as balsadm has last seen them."""
 
     # ---- found by the search
-    responses: list[Membership] = field(default_factory=list)
-    """The list of each server that has responded. `source` is its URL, and `told_by` its member ID."""
-    data: list[FoundData] = field(default_factory=list)
-    unreachable: dict[KnownMember, Problem] = field(default_factory=dict)
+    responses: Sequence[Membership] = ()
+    """The list of each server that has responded. `source` is its URL."""
+    data: Sequence[FoundData] = ()
+    unreachable: Mapping[KnownMember, Problem] = field(default_factory=dict)
     """The leads whose hosts do not respond."""
-    unreadable: dict[KnownMember, Problem] = field(default_factory=dict)
+    unreadable: Mapping[KnownMember, Problem] = field(default_factory=dict)
     """The leads whose hosts respond, but could not be searched, for example for lack of a permission."""
-    installed_names: dict[str, str] = field(default_factory=dict)
+    installed_names: Mapping[str, str] = field(default_factory=dict)
     """By member ID: the names in the settings on the hosts."""
-    rebuilt_at: dict[str, int] = field(default_factory=dict)
-    """By cluster ID: the revision of its last rebuild."""
+    rebuilds: Sequence[RebuildReading] = ()
+    """Read only if there are several clusters."""
     local_endpoints: tuple[str, ...] = ()
     """From `initial-cluster` of this machine's member. Set only if the given endpoints have led to no member."""
     local_list: Membership | None = None
@@ -93,6 +113,13 @@ class RosterEvidence:
         """List a cluster's data directories that have a readable log."""
         return [data for data in self.data if data.position.has_log and data.cluster_id == cluster_id]
 
+    def rebuilt_at(self, cluster_id: str) -> int | Unknown | None:
+        """Return the revision of a cluster's last rebuild, if any. One directory that records it is enough."""
+        results = [reading.revision for reading in self.rebuilds if reading.data.cluster_id == cluster_id]
+        if revisions := [result for result in results if isinstance(result, int)]:
+            return max(revisions)
+        return next((result for result in results if isinstance(result, Unknown)), None)
+
     def removed_ids(self, cluster_id: str) -> set[str]:
         return {member_id for data in self.intact_data(cluster_id) for member_id in data.position.removed}
 
@@ -114,7 +141,7 @@ class RosterEvidence:
         Example: the only member advertises endpoint A, and B and C do not respond. The result is B and C.
         """
         member_ids = {member.id for member in members}
-        answered = {response.source for response in self.responses if response.told_by in member_ids}
+        answered = {response.source for response in self.responses if response.responder_id in member_ids}
         unexplained = [url for url in self.endpoints_without(members) if url not in answered]
         # Each member without an endpoint may be behind one of them, as behind a proxy.
         hidden = [member for member in members if not self.is_at_an_endpoint(member)]

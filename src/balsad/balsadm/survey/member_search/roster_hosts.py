@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
@@ -80,15 +81,15 @@ def _installed_name(evidence: RosterEvidence, lead: KnownMember, installation: I
     return None if name in evidence.endpoints else name  # the lead for an endpoint has only its URL as a name
 
 
-def read_rebuild_revision(host: MemberHost) -> int | None:
-    """Return the revision at which balsadm has rebuilt this data, if a readable record says so."""
+def read_rebuild_revision(host: MemberHost) -> int | Unknown | None:
+    """Return the revision at which balsadm has rebuilt this data; None if the directory records no rebuild."""
     try:
         origin = read_origin(host)
-    except Problem:
-        return None  # like a host that cannot be inspected, it gives no evidence
-    if origin is None or origin.record is None:
-        return None
-    return origin.record.rebuilt_at
+    except Problem as problem:
+        return Unknown(problem.id)
+    if origin is None or origin.has_unreadable_record:
+        return Unknown("unreadable record")
+    return None if origin.record is None else origin.record.rebuilt_at
 
 
 def salvage_member_list(directories: Sequence[FoundData]) -> Membership:

@@ -25,7 +25,7 @@ def started_members(evidence: RosterEvidence, listed: Membership) -> list[KnownM
     lists = [other for other in (*evidence.member_lists(), evidence.record) if other.cluster_id == listed.cluster_id]
     published = {member.id: member for other in lists for member in other.members if member.client_urls}
     ids_with_data = {data.member_id for data in evidence.intact_data(listed.cluster_id)}
-    responding_ids = {other.told_by for other in lists}
+    responding_ids = {other.responder_id for other in lists}
     recorded_ids = {member.id for member in evidence.record.members}
 
     members = []

@@ -33,8 +33,7 @@ def _responding_for_other_clusters(evidence: RosterEvidence, our_cluster_id: str
     servers = []
     for response in evidence.responses:
         if response.cluster_id != our_cluster_id:
-            responder_id = response.told_by
-            servers += [member for member in response.members if member.id == responder_id]
+            servers += [member for member in response.members if member.id == response.responder_id]
     return servers
 
 

@@ -16,6 +16,7 @@ For example, the only endpoint leads to n1's host. The files there list n1 and n
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from dataclasses import replace
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.cluster import routes
@@ -26,22 +27,20 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_cluster import newest_list
-from balsad.balsadm.survey.member_search.roster_evidence import FoundData, RosterEvidence, only_named
+from balsad.balsadm.survey.member_search.roster_evidence import FoundData, RebuildReading, RosterEvidence, only_named
 from balsad.balsadm.survey.member_search.roster_hosts import ReadHost, RunningPod, read_host, read_rebuild_revision
 from balsad.balsadm.survey.member_search.roster_leads import known_members, next_leads
 
 
 class RosterSearch:
-    """Fills `evidence`. No address is asked twice, and the hosts in `gone` are not contacted."""
+    """Each step returns all evidence so far. No address is asked twice, and the hosts in `gone` are not contacted."""
 
     def __init__(self, session: ClusterSession, cluster: ClusterClient, gone: Collection[str]) -> None:
         self._session = session
         self._cluster = cluster
         self._gone = gone
-        self._asked: set[str] = set()
+        self._asked_addresses: set[str] = set()
         self._visited: list[KnownMember] = []
-        self._origins_read: set[tuple[str, str]] = set()
-        """The ssh address and the path of each data directory that `_read_rebuilds` has read."""
         self._configured: list[KnownMember] = []
         """The members in the settings on the endpoints' hosts, if no data there lists any."""
 
@@ -49,60 +48,62 @@ class RosterSearch:
         # Prefer the records of the cluster whose ID the cluster file has.
         own_records = [record for record in session.recorded if session.recorded_id in ("", record.cluster_id)]
         records = own_records or session.recorded
-        self.evidence = RosterEvidence(
+        self._evidence = RosterEvidence(
             given_endpoints=tuple(session.connection.endpoints),
             host_names=tuple(config.settings.get("hosts", {})) if config else (),
-            wanted_id=session.recorded_id,
+            id_in_cluster_file=session.recorded_id,
             saved_record=records[-1] if records else Membership(),
         )
 
     # ---- through the API
 
-    def ask_servers(self) -> None:
+    def ask_servers(self) -> RosterEvidence:
         """Ask the endpoints, and then the members that they list, until no new address turns up."""
-        self._ask([*self.evidence.endpoints, *self._session.other_urls])
+        self._ask([*self._evidence.endpoints, *self._session.other_urls])
         has_asked_new_address = True
         while has_asked_new_address:
             has_asked_new_address = self._ask(self._member_urls())
+        return self._evidence
 
     def is_confirmed_by_quorum(self, listed: Membership) -> bool:
         """Whether this is the list of the right cluster, and that serves. No host needs a visit then."""
-        evidence = self.evidence
+        evidence = self._evidence
         # A member that has formed a cluster of its own has a quorum too, but does not explain the other endpoints.
-        if evidence.wanted_id != listed.cluster_id and evidence.surplus_endpoints(listed.members):
+        if evidence.id_in_cluster_file != listed.cluster_id and evidence.surplus_endpoints(listed.members):
             return False
         urls = [response.source for response in evidence.responses if response.cluster_id == listed.cluster_id]
         return bool(urls) and bool(self._cluster.serving(urls))
 
     def _member_urls(self) -> list[str]:
-        return [url for member in newest_list(self.evidence).members for url in routes.member_urls(member.client_urls)]
+        return [url for member in newest_list(self._evidence).members for url in routes.member_urls(member.client_urls)]
 
     def _ask(self, urls: Iterable[str]) -> bool:
         """Get the member lists at these URLs. Returns False if all were asked before."""
-        new = [url for url in urls if address_of(url) not in self._asked]
+        new = [url for url in urls if address_of(url) not in self._asked_addresses]
         if not new:
             return False
-        self._asked.update(map(address_of, new))
-        self.evidence.responses += self._cluster.memberships(new)
-        self._read_rebuilds()
+        self._asked_addresses.update(map(address_of, new))
+        responses = [*self._evidence.responses, *self._cluster.memberships(new)]
+        self._evidence = _with_rebuilds(replace(self._evidence, responses=responses))
         return True
 
     # ---- on the hosts
 
-    def visit_hosts(self) -> None:
+    def visit_hosts(self) -> RosterEvidence:
         """Follow all leads. If they yield no member, follow those in the members' settings too."""
         self._follow_leads()
-        if known_members(self.evidence):
-            return
-        self._add_leads_from_settings()
-        self._follow_leads()
+        if not known_members(self._evidence):
+            self._add_leads_from_settings()
+            self._follow_leads()
+        return self._evidence
 
     def _add_leads_from_settings(self) -> None:
         """Take the members that `initial-cluster` names: on this machine, or else on the endpoints' hosts."""
         connection = self._session.connection
         if connection.detected is not None:  # the cluster was found through this machine's member
             if not connection.detected.stored_members:  # it may be in a crash loop on an empty directory
-                self.evidence.local_endpoints += connection.detected.initial_endpoints
+                endpoints = self._evidence.local_endpoints + connection.detected.initial_endpoints
+                self._evidence = replace(self._evidence, local_endpoints=endpoints)
         elif connection.statefulset is None:
             self._configured = configured_members(self._session)
 
@@ -113,48 +114,43 @@ class RosterSearch:
         """
         detected = self._session.connection.detected
         assert detected is not None
-        self.evidence.local_list = Membership(members=only_named(detected.stored_members))
+        self._evidence = replace(self._evidence, local_list=Membership(members=only_named(detected.stored_members)))
 
     def _follow_leads(self) -> None:
         """Visit hosts in rounds, until the lists that were found name no new one."""
-        while leads := next_leads(self.evidence, configured=self._configured, visited=self._visited, gone=self._gone):
+        while leads := next_leads(self._evidence, configured=self._configured, visited=self._visited, gone=self._gone):
             self._visited += leads
-            self._visit(leads)
-            self._read_rebuilds()
+            self._evidence = _with_rebuilds(self._with_hosts(self._evidence, leads))
             self._ask(self._member_urls())
 
-    def _visit(self, leads: list[KnownMember]) -> None:
-        """Read these hosts in parallel, and then add the results to the evidence."""
-        evidence = self.evidence
+    def _with_hosts(self, evidence: RosterEvidence, leads: list[KnownMember]) -> RosterEvidence:
+        """Read these hosts in parallel, and return the evidence with the results."""
         results = on_all(leads, lambda lead: read_host(self._session, evidence, lead))
+        data, names = list(evidence.data), dict(evidence.installed_names)
+        unreachable, unreadable = dict(evidence.unreachable), dict(evidence.unreadable)
         running_pods = []
         for lead, result in zip(leads, results, strict=True):
             if isinstance(result, ReadHost):
-                evidence.data += result.data
-                evidence.installed_names.update(result.installed_names)
+                data += result.data
+                names.update(result.installed_names)
             elif isinstance(result, RunningPod):
                 running_pods.append((lead, result.host))
             elif isinstance(result, HostUnreachable):
-                evidence.unreachable[lead] = result
+                unreachable[lead] = result
             else:
-                evidence.unreadable[lead] = result
+                unreadable[lead] = result
         for lead, host in running_pods:  # their API is asked here, because only this thread may use the client
             (position,) = read_positions([host], or_ask=self._cluster)
-            evidence.data.append(FoundData(lead, host, position, is_exact=True))
+            data.append(FoundData(lead, host, position, is_exact=True))
+        return replace(evidence, data=data, installed_names=names, unreachable=unreachable, unreadable=unreadable)
 
-    def _read_rebuilds(self) -> None:
-        """If there are several clusters to select from, read which of them balsadm has built last.
 
-        Call it after each addition to the evidence, because `newest_list` breaks ties with the result.
-        """
-        evidence = self.evidence
-        if len(evidence.cluster_ids()) < 2:
-            return
-        intact_member_data = [data for data in evidence.data if data.is_exact and data.position.has_log]
-        for data in intact_member_data:
-            directory = (data.host.ssh, data.host.data_dir)
-            if directory in self._origins_read:
-                continue
-            self._origins_read.add(directory)
-            if (revision := read_rebuild_revision(data.host)) is not None:
-                evidence.rebuilt_at[data.cluster_id] = max(revision, evidence.rebuilt_at.get(data.cluster_id, 0))
+def _with_rebuilds(evidence: RosterEvidence) -> RosterEvidence:
+    """If there are several clusters, read from each new directory when it was rebuilt. That breaks ties among them."""
+    if len(evidence.cluster_ids()) < 2:
+        return evidence
+    by_directory = {reading.data.directory: reading for reading in evidence.rebuilds}
+    for data in evidence.data:
+        if data.is_exact and data.position.has_log and data.directory not in by_directory:
+            by_directory[data.directory] = RebuildReading(data, read_rebuild_revision(data.host))
+    return replace(evidence, rebuilds=list(by_directory.values()))
