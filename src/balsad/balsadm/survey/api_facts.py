@@ -92,12 +92,7 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     # Where a member has both alarms, CORRUPT comes last and is kept.
     alarms = {f"{member_id:x}": alarm for member_id, alarm in sorted(health.alarms, reverse=True)}
     facts = replace(facts, state=health.state, alarms=alarms, members=_describe_members(session, members))
-    missing = find_missing_members(session, members)
-    if isinstance(missing, Unknown):
-        unread = Unread(source="removal", about=facts.title, reason=missing.reason)
-        facts = replace(facts, unread=(*facts.unread, unread))
-    else:
-        facts = replace(facts, missing_members=missing)
+    facts = _with_missing_members(facts, session, members)
     facts = replace(facts, removed_here=_removed_local_member(session, facts))
 
     if facts.responding:
@@ -107,6 +102,14 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
     if facts.missing_members or facts.rivals or facts.removed_here:
         facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
+
+
+def _with_missing_members(facts: Facts, session: ClusterSession, members: Sequence[MemberStatus]) -> Facts:
+    missing = find_missing_members(session, members)
+    if isinstance(missing, Unknown):
+        unread = Unread(source="removal", about=facts.title, reason=missing.reason)
+        return replace(facts, unread=(*facts.unread, unread))
+    return replace(facts, missing_members=missing)
 
 
 def _should_ask_former_members(depth: Depth, members: Sequence[MemberStatus]) -> bool:
@@ -149,16 +152,16 @@ def _with_replicas(sources: Sources, facts: Facts) -> Facts:
     from balsad.balsadm.hosts.supervisors.statefulset.replicas import crash_loop, replica_findings
 
     identities = [KnownMember(name=member.name, peer_urls=member.peer_urls) for member in facts.members]
-
-    def with_crashes(member: MemberFacts, identity: KnownMember) -> MemberFacts:
-        crashes, command = (
-            crash_loop(statefulset, identity) if member.health in (Health.STOPPED, Health.DOWN) else (0, "")
-        )
-        return replace(member, crashes=crashes, crash_log=command)
-
     try:
-        described = tuple(map(with_crashes, facts.members, identities))
-        return replace(facts, members=described, replica_findings=tuple(replica_findings(statefulset, identities)))
+        members = []
+        for member, identity in zip(facts.members, identities, strict=True):
+            if member.health in (Health.STOPPED, Health.DOWN):
+                crashes, log_command = crash_loop(statefulset, identity)
+                members.append(replace(member, crashes=crashes, crash_log=log_command))
+            else:
+                members.append(member)
+        findings = tuple(replica_findings(statefulset, identities))
+        return replace(facts, members=tuple(members), replica_findings=findings)
     except Problem as problem:
         reason = sources.output.text.reason(problem.id, problem.facts)
         return replace(facts, unread=(*facts.unread, Unread(source="hosts", about=statefulset.title, reason=reason)))

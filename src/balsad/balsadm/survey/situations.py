@@ -126,19 +126,19 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`--address MEMBER=ADDRESS`",
         ),
         TableRule(
-            blockers.certificates,
+            blockers.invalid_certificates,
             (Id.CERTIFICATES,),
             "A member does not serve, and a certificate has expired or lacks an address",
             "`certs renew`",
         ),
         TableRule(
-            blockers.stopped,
+            blockers.stopped_members,
             (Id.STOPPED, Id.FAILED),
             "Members are stopped, hung or have failed, have their data, and would have a quorum",
             "Start them",
         ),
         TableRule(
-            blockers.blocked,
+            blockers.host_obstacles,
             (Id.BLOCKED,),
             "A cause outside the data: a disk, a port, an owner, the program, a setting or a limit",
             "That cause's fix",
@@ -151,7 +151,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A host that could restore the quorum was not examined",
             "Get access to it, or use the product that runs the member",
         ),
-        TableRule(blockers.failing, _FAILING, "A majority runs but does not serve", "A command that shows why"),
+        TableRule(blockers.running_members, _FAILING, "A majority runs but does not serve", "A command that shows why"),
     ),
     Stage.NEW_CLUSTER: (
         TableRule(
@@ -194,13 +194,13 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     ),
     Stage.QUORUM: (
         TableRule(
-            members.forced,
+            members.forcing_new_cluster,
             (Id.FORCED,),
             "A member still has `force-new-cluster` set",
             "`restart --unset force-new-cluster`",
         ),
-        TableRule(members.full, (Id.FULL,), "The NOSPACE alarm", "`recover space`"),
-        TableRule(members.corrupt, (Id.CORRUPT,), "A CORRUPT alarm names no member", "Compare the hashes"),
+        TableRule(members.nospace_alarm, (Id.FULL,), "The NOSPACE alarm", "`recover space`"),
+        TableRule(members.corrupt_alarm, (Id.CORRUPT,), "A CORRUPT alarm names no member", "Compare the hashes"),
         TableRule(
             members.without_data,
             (Id.WITHOUT_DATA, Id.DIVERGENT_TIE, Id.INCOMPLETE_LOG),
@@ -214,7 +214,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "The host of a failed member was not examined",
             "Get access to it, or use the product that runs the member",
         ),
-        TableRule(blockers.failing, _FAILING, "A member runs but does not serve", "A command that shows why"),
+        TableRule(blockers.running_members, _FAILING, "A member runs but does not serve", "A command that shows why"),
         TableRule(
             nameless_members.unstarted,
             (Id.UNSTARTED, Id.UNJOINED, Id.WITHOUT_DATA, Id.UNVISITED, Id.NO_ACCESS, Id.NOT_LISTENING),
@@ -235,7 +235,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`member add`",
         ),
         TableRule(
-            members.removed,
+            members.unlisted_servers,
             (Id.REMOVED,),
             "This machine's member, a pod, or a running server that cannot join is not listed",
             "`recover member`; `recover reset` if the only member is listed at a wrong peer URL",
@@ -244,7 +244,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     ),
     Stage.LAST: (
         TableRule(
-            members.healthy,
+            members.healthy_or_unexplained,
             (Id.HEALTHY, Id.UNEXPLAINED),
             "Healthy only if every member serves, no copy has writes that they lack, and no error is found",
             "None",

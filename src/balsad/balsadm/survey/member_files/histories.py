@@ -36,11 +36,11 @@ class Match(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Sampled:
-    """What other data has of the writes that were sampled from a db file."""
+    """The result of looking up a few writes of one db file in other data: see sampled_writes.py, served_writes.py."""
 
     match: Match = Match.UNKNOWN
     has_last_write: bool = False
-    """Otherwise, a match shows only a common beginning."""
+    """Whether the other data has the file's newest write. Otherwise, SAME shows only a common beginning."""
     lacks_every_key: bool = False
     """Whether a running member has none of the sampled keys, not even in a later version."""
     has_every_key: bool = False
@@ -81,6 +81,7 @@ def _contradicts_committed_entries(older: DataPosition, newer: DataPosition) -> 
     if older.removed & newer.voters:
         return True
     committed = min(newer.commit, older.commit)
+    # `changed` is the index of a log's last membership change, and `begins` that of its Raft snapshot.
     is_change_only_in_newer = newer.changed > max(older.begins, older.changed)
     if is_change_only_in_newer and newer.changed <= committed:
         return True

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, StoredState, read_state
 from balsad.balsadm.survey.member_files.data_position import DataPosition
-from balsad.balsadm.survey.member_files.log_summary import LogSummary
+from balsad.balsadm.survey.member_files.log_summary import LogSummary, summarize_log
 from balsad.balsadm.survey.member_files.member_list import StoredMembers, stored_members
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision
 from balsad.server.env import Disk
@@ -47,6 +47,7 @@ class DbState:
     stored: StoredMembers = field(default_factory=StoredMembers)
     state: StoredState = field(default_factory=StoredState)
     reason: str = ""
+    """Why the file cannot be read, or only in part; empty if it is intact or missing."""
 
     def position(self, name: str) -> DataPosition:
         """Return the position that the db file has alone."""
@@ -81,7 +82,7 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosi
     """Read a log on this machine, and combine it with the state of its db file."""
     was_always_alone = len(db.stored.members) == 1 and not db.stored.removed
     try:
-        log = LogSummary(disk, wal_dir, was_always_alone=was_always_alone)
+        log = summarize_log(disk, wal_dir, was_always_alone=was_always_alone)
     except StorageError as error:
         return replace(db.position(name), reason=str(error))
     last = log.entries[-1] if log.entries else log.start

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from google.protobuf.message import DecodeError
@@ -51,50 +51,22 @@ class LoggedWrite(NamedTuple):
         return self.operation.startswith("auth_") and not self.operation.endswith(_AUTH_READS)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
 class LogSummary:
-    """The entries after the last raft snapshot. The dictionaries are by index."""
+    """The log after its last Raft snapshot, `start`. The mappings are by index."""
 
-    def __init__(self, disk: Disk, wal_dir: str, *, was_always_alone: bool) -> None:
-        """Read the log. `was_always_alone` says that its member has never had a peer. Raises StorageError."""
-        self.writes: dict[int, LoggedWrite] = {}
-        self.checksums: dict[int, int] = {}
-        self.discarded: dict[int, int] = {}
-        """The checksums of the writes that --force-new-cluster has cut off."""
-        self.has_v2_writes = False
-        self._was_always_alone = was_always_alone
-        self._last_index = 0
-
-        snapshots = valid_snapshot_entries(disk, wal_dir)
-        self.start = snapshots[-1] if snapshots else WalSnapshot()
-        replay = read_log(disk, wal_dir, self.start, self._record)  # `_record` fills the fields above
-        self.entries = replay.entries
-        self.commit = replay.hard_state.commit
-        self.member_id, self.cluster_id = decode_metadata(replay.metadata)
-
-    def _record(self, entry: Entry) -> Entry:
-        """Record the next entry of the file, and return it without its request."""
-        self._forget_replaced(entry)
-        self._last_index = entry.index
-        is_request = entry.type == EntryType.NORMAL and bool(entry.data)
-        if entry.index <= self.start.index or not is_request:
-            return entry
-        self.checksums[entry.index] = zlib.crc32(entry.data)
-        if (write := _write_in(entry)) is not None:
-            self.writes[entry.index] = write
-        elif not self.has_v2_writes:
-            self.has_v2_writes = _sets_v2_key(entry)
-        return Entry(entry.type, entry.term, entry.index, b"")
-
-    def _forget_replaced(self, entry: Entry) -> None:
-        """Drop the earlier entries from this entry's index on. A WAL is append-only, so it still has their records."""
-        # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
-        # A member without peers has no other leader, so only that flag can have replaced its entries.
-        is_forced = entry.type != EntryType.NORMAL or self._was_always_alone
-        for index in range(entry.index, self._last_index + 1):
-            if is_forced and index in self.writes:
-                self.discarded[index] = self.checksums[index]
-            self.writes.pop(index, None)
-            self.checksums.pop(index, None)
+    cluster_id: int
+    member_id: int
+    start: WalSnapshot
+    commit: int
+    entries: Sequence[Entry]
+    """Only the membership changes still have their data."""
+    writes: Mapping[int, LoggedWrite]
+    checksums: Mapping[int, int]
+    """Of all requests, also those that are no writes."""
+    discarded: Mapping[int, int]
+    """The checksums of the writes that --force-new-cluster has cut off."""
+    has_v2_writes: bool
 
     def term_starts(self) -> tuple[tuple[int, int], ...]:
         """Return the index and the term of each entry that begins a term."""
@@ -126,6 +98,64 @@ class LogSummary:
                     del members[member_id]
                     removed.add(member_id)
         return tuple(members.values()), frozenset(removed)
+
+
+def summarize_log(disk: Disk, wal_dir: str, *, was_always_alone: bool) -> LogSummary:
+    """Read a WAL. `was_always_alone` says that its member has never had a peer. Raises StorageError."""
+    snapshots = valid_snapshot_entries(disk, wal_dir)
+    start = snapshots[-1] if snapshots else WalSnapshot()
+    requests = _RequestRecorder(start.index, was_always_alone=was_always_alone)
+    replay = read_log(disk, wal_dir, start, requests.record)
+    member_id, cluster_id = decode_metadata(replay.metadata)
+    return LogSummary(
+        cluster_id=cluster_id,
+        member_id=member_id,
+        start=start,
+        commit=replay.hard_state.commit,
+        entries=replay.entries,
+        writes=requests.writes,
+        checksums=requests.checksums,
+        discarded=requests.discarded,
+        has_v2_writes=requests.has_v2_writes,
+    )
+
+
+class _RequestRecorder:
+    """Gets each entry while the WAL is read, so that the values need not stay in memory."""
+
+    def __init__(self, snapshot_index: int, *, was_always_alone: bool) -> None:
+        self.writes: dict[int, LoggedWrite] = {}
+        self.checksums: dict[int, int] = {}
+        self.discarded: dict[int, int] = {}
+        self.has_v2_writes = False
+        self._snapshot_index = snapshot_index
+        self._was_always_alone = was_always_alone
+        self._last_index = 0
+
+    def record(self, entry: Entry) -> Entry:
+        """Record the next entry of the file, and return it without its request."""
+        self._forget_replaced(entry)
+        self._last_index = entry.index
+        is_request = entry.type == EntryType.NORMAL and bool(entry.data)
+        if entry.index <= self._snapshot_index or not is_request:
+            return entry
+        self.checksums[entry.index] = zlib.crc32(entry.data)
+        if (write := _write_in(entry)) is not None:
+            self.writes[entry.index] = write
+        elif not self.has_v2_writes:
+            self.has_v2_writes = _sets_v2_key(entry)
+        return Entry(entry.type, entry.term, entry.index, b"")
+
+    def _forget_replaced(self, entry: Entry) -> None:
+        """Drop the earlier entries from this entry's index on. A WAL is append-only, so it still has their records."""
+        # A later leader replaces entries with an empty one, and --force-new-cluster with the removal of a member.
+        # A member without peers has no other leader, so only that flag can have replaced its entries.
+        is_forced = entry.type != EntryType.NORMAL or self._was_always_alone
+        for index in range(entry.index, self._last_index + 1):
+            if is_forced and index in self.writes:
+                self.discarded[index] = self.checksums[index]
+            self.writes.pop(index, None)
+            self.checksums.pop(index, None)
 
 
 def _add_or_update(members: dict[str, KnownMember], change: ConfChange) -> None:

@@ -21,6 +21,7 @@ class StoredMembers:
     """The member list in a db file."""
 
     index: int = 0
+    """The last log entry that the file has applied."""
     members: tuple[KnownMember, ...] = ()
     zombies: tuple[KnownMember, ...] = ()
     """Listed members that were removed, or that raft's configuration lacks."""

@@ -1,4 +1,12 @@
-"""Reads all keys of files on a host, which are transferred for that. All functions raise Problem, OSError."""
+"""Reads all keys of files on a host, which are transferred for that. All functions raise Problem, OSError.
+
+The survey and the plans compare these keys. To *salvage* is to apply what is intact of the log to a copy of the db.
+
+    salvage_member_keys   the db file and the log, even if some writes are unreadable
+    read_member_keys      the same, but only if no write is missing
+    read_served_keys      the same, but never from a db that the salvage had to rebuild
+    read_applied_keys     only the db file
+"""
 
 from __future__ import annotations
 

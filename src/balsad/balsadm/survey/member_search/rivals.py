@@ -2,6 +2,7 @@
 
 Those are the endpoints that no member advertises, the addresses of suspect members, and those of former members.
 `rival_reports.py` decides which of the servers there are rivals, such as a member restarted with --force-new-cluster.
+It also marks *strangers*: servers that were added with `member add`, but run another cluster at that address.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Decides where the search for the members looks next. Contacts no host.
+"""Decides where `roster_search.py` looks next for the members of a cluster that is down. Contacts no host.
 
 A lead is a place at which a member may be, written as an incomplete `KnownMember`. The most precise kind comes first:
 
@@ -21,6 +21,7 @@ from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence
 
 
 def known_members(evidence: RosterEvidence) -> list[KnownMember]:
+    """List the members in the newest list found, and those that balsadm has last seen. One may appear twice."""
     return [*newest_list(evidence).members, *evidence.record.members]
 
 

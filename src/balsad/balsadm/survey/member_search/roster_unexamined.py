@@ -3,9 +3,9 @@
 The newest member list that was found, `listed`, may come from a stopped member, and lack those that were added later.
 Such a member may have the newest data, so a rebuild waits until its host responds or is given up with `--gone`.
 
-A *lead* is the reason for which the search has tried a host:
+`roster.py` calls it after the search. A *lead* is the name or address for which the search has tried a host:
 
-    the lead                                       may be a missed member if
+    the lead                                       may hide a member if
     an endpoint                                    no present or former member explains it
     an entry of a member list                      it is in `listed`, and whether it has started is unknown
     a name from the cluster file or the settings   no present or former member has that name
@@ -48,15 +48,15 @@ def find_unexamined_hosts(
         kind = _kind_of(lead, evidence)
         match kind:
             case _LeadKind.ENDPOINT:
-                may_be_missed = lead.name in unexplained_endpoints
+                may_hide_member = lead.name in unexplained_endpoints
                 name = hostname_of(lead.name)
             case _LeadKind.LIST_ENTRY:
-                may_be_missed = lead in listed.members and lead.id not in started_ids
+                may_hide_member = lead in listed.members and lead.id not in started_ids
                 name = lead.name or lead.id
             case _LeadKind.NAME:
-                may_be_missed = lead.name not in known_names
+                may_hide_member = lead.name not in known_names
                 name = lead.name
-        if may_be_missed and kind in relevant_kinds:
+        if may_hide_member and kind in relevant_kinds:
             unexamined.append((replace(lead, name=name), problem))
     return unexamined
 

@@ -99,7 +99,7 @@ def _as_list_entry(member: KnownMember, substitute_id: int = 0) -> Member:
 
 
 def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
-    """List the recorded members, each with this error in place of a status."""
+    """List the recorded members, each with this error in place of a status. The web UI starts with them."""
     if not sources.session.recorded:
         return []
     statuses = []

@@ -7,7 +7,7 @@ situation.py         what a rule returns; actions.py has what `balsadm recover` 
 
 open_operations.py   rules while an operation is unfinished
 unexamined.py        rules for readings that have failed
-blockers.py          rules for causes outside the data
+blockers.py          rules for causes outside the data; start_order.py says which stopped members start first
 clones.py            the rule for a member that runs on a copy of another's data
 moved_hosts.py       the rule for hosts with new addresses
 members.py           rules for single members of a cluster that has a quorum

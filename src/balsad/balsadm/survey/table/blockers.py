@@ -2,12 +2,12 @@
 
 `situations.py` calls each rule with the result of a survey (`Case`), and the rule yields its advice (`Situation`):
 
-    scaled_down        a StatefulSet lacks pods                      `kubectl scale`
-    skipping_members   a member was started without its WAL          stop it
-    blocked            a host shows a cause, such as a full disk     the command for that cause
-    certificates       a certificate is invalid                      `certs renew`
-    stopped            members with data are stopped or hung         start them, in a safe order
-    failing            a member runs, but does not serve             a command that shows why
+    scaled_down            a StatefulSet lacks pods                      `kubectl scale`
+    skipping_members       a member was started without its WAL          stop it
+    host_obstacles         a host shows a cause, such as a full disk     the command for that cause
+    invalid_certificates   one has expired, or lacks an address          `certs renew`
+    stopped_members        members with data are stopped or hung         start them, in a safe order
+    running_members        a member runs, but does not serve             a command that shows why
 """
 
 from __future__ import annotations
@@ -27,7 +27,6 @@ from balsad.balsadm.survey.table.actions import (
 )
 from balsad.balsadm.survey.table.case import (
     RUNNING,
-    STARTABLE,
     Case,
     names_of,
 )
@@ -38,6 +37,7 @@ from balsad.balsadm.survey.table.situation import (
     SituationId,
     repaired_by,
 )
+from balsad.balsadm.survey.table.start_order import first_to_start
 
 
 def scaled_down(case: Case) -> Iterator[Situation]:
@@ -59,7 +59,7 @@ def skipping_members(case: Case) -> Iterator[Situation]:
         yield Situation(SituationId.SKIPS_WRITES, names_of(members), command, otherwise=RECOVER)
 
 
-def blocked(case: Case, only: str | None = None) -> Iterator[Situation]:
+def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
     """Yield one situation for each kind of obstacle, with the commands for all its hosts. `only` selects one kind."""
     commands_by_kind: dict[str, dict[str, str]] = {}
     for member in case.having(Condition.BLOCKED):
@@ -80,7 +80,7 @@ def _on_each_host(commands: Iterable[str]) -> str:
 # ---- certificates
 
 
-def certificates(case: Case) -> Iterator[Situation]:
+def invalid_certificates(case: Case) -> Iterator[Situation]:
     """Renew the certificates if they keep a member from serving."""
     facts = case.facts
     unconnected = case.having(Condition.WAITING, Condition.REJECTING)
@@ -109,7 +109,7 @@ def _has_invalid_certificate(case: Case, unconnected: Sequence[MemberFacts]) -> 
 # ---- stopped members
 
 
-def stopped(case: Case) -> Iterator[Situation]:
+def stopped_members(case: Case) -> Iterator[Situation]:
     """Start the stopped members, if the cluster then has a quorum."""
     if case.can_serve and (situation := start_situation(case)) is not None:
         yield situation
@@ -117,7 +117,7 @@ def stopped(case: Case) -> Iterator[Situation]:
 
 def start_situation(case: Case) -> Situation | None:
     """Build the situation that starts members. Returns None if none can be started."""
-    members = _first_to_start(case)
+    members = first_to_start(case)
     if not members:
         return None
     failed = [member for member in members if member.host.has_failed]
@@ -138,41 +138,6 @@ def after_failed_start(situation: Situation, *, has_quorum: bool) -> Situation:
     return situation
 
 
-def _first_to_start(case: Case) -> list[MemberFacts]:
-    """Select the members that can be started now without losing writes.
-
-    Members that were rolled back to an older copy must not elect a leader without the one that has more. So until there
-    is a leader, fewer than a quorum of the voters with shorter logs may run.
-
-        the logs of n1, n2, n3 end at    started now
-        900, 500, 500                    n1 and n2, so only n1 can win the election
-        900, 500, unreadable             n1 and n3: the longer of their logs wins
-        500, 500, unreadable             n1 and n3, likewise
-        500, unreadable, unreadable      all: nothing shows which of them could be left out
-
-    `recover` then surveys again, and starts the rest.
-    """
-    startable, running = case.having(*STARTABLE), case.having(*RUNNING)
-    with_data = [*running, *startable, *case.having(Condition.BLOCKED)]
-    log_ends = {member.name: member.last_index for member in with_data if member.last_index is not None}
-    if case.facts.has_quorum or not log_ends:
-        return startable
-
-    voters = [member for member in [*running, *startable] if not member.is_learner]
-    measured = [member for member in voters if member.name in log_ends]
-    longest = [member for member in measured if log_ends[member.name] == max(log_ends.values())]
-    shorter = [member for member in measured if member not in longest]
-    unreadable = [member for member in voters if member not in measured and member.host.unread_files is not None]
-
-    # An unreadable log may be the shortest or the longest, so only one of the longest known logs is exempt then.
-    maybe_behind = [*unreadable, *longest[1:], *shorter] if unreadable else shorter
-    running_first = sorted(maybe_behind, key=lambda member: member not in running)  # they cannot be held back
-    held_back = running_first[case.quorum - 1 :]
-    if not shorter:  # the known logs agree, so an unreadable one may be the only one that has more
-        held_back = [member for member in held_back if member not in unreadable]
-    return [member for member in startable if member not in held_back]
-
-
 def data_repair_command(case: Case, member: MemberFacts) -> str:
     """Return the fallback for a member whose data may be damaged, although nothing has shown that."""
     if case.facts.has_quorum:
@@ -183,7 +148,7 @@ def data_repair_command(case: Case, member: MemberFacts) -> str:
 # ---- members that run
 
 
-def failing(case: Case) -> Iterator[Situation]:
+def running_members(case: Case) -> Iterator[Situation]:
     """Advise a diagnostic command for each member that runs but does not serve."""
     is_majority_running = case.facts.has_quorum or case.have_quorum(*RUNNING)
     if not is_majority_running:

@@ -1,4 +1,8 @@
-"""`Case`: the facts of a survey and the operator's answers, with the condition of each member."""
+"""`Case`: the facts of a survey and the operator's answers, with the condition of each member.
+
+`situations.py` builds one, and passes it to each rule. For example, n1 is WAITING for a leader, n2 is STOPPED and n3 is
+ABSENT. Then `having(*INTACT)` is n1 and n2, and the cluster `can_serve` once n2 is started.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,7 @@ class Case:
 
     @property
     def lost(self) -> list[MemberFacts]:
-        """The members whose hosts are unreachable or blank."""
+        """The members whose hosts are unreachable, or blank (without etcd). They may not be lost for good."""
         return self.having(Condition.ABSENT, Condition.BLANK)
 
 

@@ -11,6 +11,7 @@ Only the operator knows which history the applications need, so the rule has an 
 
 If the members are only stopped, and no file is better than their data, the rule waits until they have been started.
 
+In the resulting `Situation`, `command` is that advice, `otherwise` the alternative, and `variant` selects the text.
 A rival is a running server with a history of its own, such as a member restarted with --force-new-cluster.
 `history_sides.py` determines the two sides, and `history_repair.py` the action.
 """
@@ -174,10 +175,10 @@ def _is_intended_cluster(facts: Facts, ours: DataCopy) -> bool:
 
 def _prerequisites(case: Case, action: RecoveryAction) -> Iterator[Situation]:
     """Yield what must be fixed first, or the action would be refused, or its members would not come back."""
-    yield from blockers.certificates(case)
-    yield from blockers.blocked(case, only="ownership")  # new data gets the owner of the old
+    yield from blockers.invalid_certificates(case)
+    yield from blockers.host_obstacles(case, only="ownership")  # new data gets the owner of the old
     if not isinstance(action, Rebuild):  # a rebuild removes that setting itself
-        yield from members.forced(case)
+        yield from members.forcing_new_cluster(case)
     elif action.members:  # the rebuild is limited to these servers
         yield from _unexamined_rivals(case, action)
 

@@ -44,20 +44,20 @@ from balsad.balsadm.survey.table.situation import (
 _RESCUE_FILE: Final = "./rescued.db"
 
 
-def forced(case: Case) -> Iterator[Situation]:
+def forcing_new_cluster(case: Case) -> Iterator[Situation]:
     """Remove `force-new-cluster` from a serving member, whose next start would drop all others."""
     for member in case.having(Condition.SERVING):
         if member.host.forces_new_cluster:
             yield repaired_by(UnsetForce(member.name), SituationId.FORCED, member.name)
 
 
-def full(case: Case) -> Iterator[Situation]:
+def nospace_alarm(case: Case) -> Iterator[Situation]:
     """Free space in a database that has reached its quota."""
     if "NOSPACE" in case.facts.alarms.values():
         yield repaired_by(RecoverSpace(), SituationId.FULL)
 
 
-def corrupt(case: Case) -> Iterator[Situation]:
+def corrupt_alarm(case: Case) -> Iterator[Situation]:
     """Have the operator compare the hashes if a CORRUPT alarm does not show which member is wrong."""
     if "CORRUPT" in case.facts.alarms.values() and not case.having(Condition.WITHOUT_DATA):
         yield Situation(SituationId.CORRUPT, (case.facts.title,), case.facts.etcdctl("endpoint", "hashkv"))
@@ -126,7 +126,7 @@ def replacements(case: Case) -> Iterator[Situation]:
             yield repaired_by(AddOnHost(name, address), SituationId.REPLACEMENT, name)
 
 
-def removed(case: Case) -> Iterator[Situation]:
+def unlisted_servers(case: Case) -> Iterator[Situation]:
     """Bring back servers that the member list lacks.
 
     A StatefulSet says which members there should be. On a host, only the operator knows.
@@ -161,7 +161,7 @@ def full_disks(case: Case) -> Iterator[Situation]:
             yield Situation(SituationId.DISK_FULL, (member.name,), disk.command, facts=facts)
 
 
-def healthy(case: Case) -> Iterator[Situation]:
+def healthy_or_unexplained(case: Case) -> Iterator[Situation]:
     """Conclude if no other rule has matched. `members` are those in which a fault could not have been seen."""
     facts = case.facts
     all_serve = facts.has_quorum and len(case.having(Condition.SERVING)) == len(facts.members)

@@ -1,4 +1,8 @@
-"""The rule for hosts that no longer have their members' addresses."""
+"""The rule for hosts that no longer have their members' addresses, as after a new DHCP lease.
+
+The rule first advises `recover --address n1=10.0.0.7`. It has an action once the operator has given that answer, and
+the survey has found the member there (`has_new_address`).
+"""
 
 from __future__ import annotations
 

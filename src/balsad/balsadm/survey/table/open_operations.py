@@ -1,4 +1,8 @@
-"""Rules that apply while an operation is running or interrupted. No other repair may begin then."""
+"""Rules that apply while an operation is running or interrupted. No other repair may begin then.
+
+An operation is a journaled change, such as a restore or an upgrade. `situations.py` calls these rules, in this order,
+only if this machine has an unfinished journal (`facts.repair`). The first two remove what would keep it from resuming.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +33,7 @@ def expired_certificates(case: Case) -> Iterator[Situation]:
     facts = case.facts
     assert facts.repair is not None
     if facts.repair.admits_renewal and facts.expired_certificates and not facts.has_expired_ca:
-        yield from blockers.certificates(case)
+        yield from blockers.invalid_certificates(case)
 
 
 def stopped_bystanders(case: Case) -> Iterator[Situation]:
