@@ -28,7 +28,7 @@ from balsad.balsadm.survey.member_files.auth_and_leases import read_state
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
-from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_db, read_sample
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, is_deletion, look_up_in_db, read_sample
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import write_mark
@@ -61,17 +61,26 @@ def with_samples(
                 confirmed.add(position.name)
         elif position.has_applied_writes and not kept.is_source(position):
             # The logs already show what it loses. The sample only checks that its db file fits them.
-            if _can_rely_on_logs(position, read_sample(host), compare):
+            sample = read_sample(host)
+            is_readable = sample.revision is not None
+            if is_readable:
+                if _fits_source(sample, compare(sample).match, kept.source):
+                    confirmed.add(position.name)
+            elif position.db_reason:  # the file is known to be damaged, so its log is all that can be compared
                 confirmed.add(position.name)
+            else:  # the plan calls this member uncertain, unless the comparison of all keys succeeds
+                verdicts[position.name] = Match.UNKNOWN
     return replace(kept, samples=verdicts, confirmed=frozenset(confirmed))
 
 
-def _can_rely_on_logs(position: DataPosition, sample: Sample, compare: Callable[[Sample], Sampled]) -> bool:
-    """Whether the member's db file needs no search for keys that its log does not show."""
-    is_unreadable = sample.revision is None
-    if is_unreadable:
-        return bool(position.db_reason)  # only known damage of the file explains that
-    return compare(sample).match is not Match.DIFFERENT  # UNKNOWN is normal after a compaction
+def _fits_source(sample: Sample, match: Match, source: DataPosition) -> bool:
+    """Whether `match`, the result of looking up a sample in the source, is what one history would give."""
+    if match is not Match.UNKNOWN:
+        return match is Match.SAME
+    # UNKNOWN is normal for puts that the source has compacted or not reached. For any other, the lookup has failed.
+    puts = [write for write in sample.writes.values() if not is_deletion(write)]
+    has_lookup_failed = any(source.compacted < put.mod_revision <= source.db_revision for put in puts)
+    return source.has_db and not has_lookup_failed
 
 
 # ---- a snapshot is kept: `read_mark` and `with_earlier_members` while it is open, later `examine_snapshot`

@@ -49,7 +49,7 @@ class KeptLog(Kept):
     follows_newest: bool = False
     """Whether the source is chosen again once all members have stopped, so that any of them may become it."""
     samples: Mapping[str, Match] = field(default_factory=dict)
-    """By name, for each member that `needs_samples`: whether the source has the writes sampled from its db file."""
+    """By name, whether the source has a member's sampled writes. Set if it `needs_samples`, or they are unreadable."""
     confirmed: frozenset[str] = frozenset()
     """The names of the members whose samples give no reason to compare all their keys."""
 
