@@ -1,11 +1,25 @@
 """What the search for copies could not examine is not taken for examined."""
 
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cli.repair.copy_table import show_copies
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.copies.comparison import with_compared_member
+from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.leads import select_leads
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.unlisted_servers import read_lead
 from balsad.balsadm.survey.readings.cluster import Unread
+from balsad.balsadm.texts import Texts
 from tests.kit.balsadm.surveys import RIVAL, survey
 
 
@@ -31,3 +45,43 @@ def test_a_failed_listing_of_the_backups_differs_from_a_skipped_file():
 
     assert skipping("latest").has_skipped_backups
     assert not skipping("/saved.db").has_skipped_backups
+
+
+FORMER = MemberHost(name="old")
+PLACE = {"member": "old", "host": "localhost"}
+
+
+@pytest.mark.parametrize(
+    ("problem", "is_reported"),
+    [
+        (PermissionMissing(FORMER, "/etc/etcd"), True),
+        (Problem("two-etcds", found="a, b", **PLACE), True),
+        (Problem("no-data-dir", source="etcd.service", **PLACE), True),
+        (NotInstalled("unit-masked", service="etcd", command="systemctl unmask etcd", **PLACE), True),
+        (NotInstalled("no-data-dir"), False),
+        (Problem("data-of-others"), False),
+        (Problem("loopback-host"), False),
+    ],
+)
+def test_a_former_member_that_cannot_be_inspected_is_reported_unless_it_is_gone(problem, is_reported):
+    sources = Mock(session=Mock(problem_of=lambda error: error), output=Mock(text=Texts("en")))
+    context = SearchContext(sources, survey("up"), {})
+
+    read_lead(context, Installation(host=FORMER, problem=problem), set())
+
+    assert bool(context.unread) is is_reported
+
+
+@pytest.mark.parametrize(
+    ("cluster_users", "notes"),
+    [(frozenset({"app"}), []), (frozenset(), ["copy.users"]), (None, ["copy.users-unknown"])],
+    ids=["equal", "missing", "unknown"],
+)
+def test_the_users_of_a_copy_without_lost_keys_are_not_dropped_silently(cluster_users, notes):
+    keys, output = KeySet(5, {}, users=frozenset({"app"}), roles=frozenset()), Mock()
+    comparison = compare(replace(keys, users=cluster_users), keys)
+    copy = DataCopy(kind=CopyKind.DIRECTORY, name="/old", relation=Relation.CONTAINED, comparison=comparison)
+
+    show_copies(output, survey("up", copies=(copy,)), ())
+
+    assert [call.args[0] for call in output.note.call_args_list] == notes

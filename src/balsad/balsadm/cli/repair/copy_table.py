@@ -24,6 +24,7 @@ def show_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
         _show_table(output, choices, current)
     else:
         _say_superseded(output, facts.copies, current)
+    _note_users(output, [copy for copy in facts.copies if copy not in choices])
     for name, count in facts.discarded_writes.items():
         output.note("copy.discarded", name=name, count=count)
     for copy in facts.copies:
@@ -97,8 +98,27 @@ def _say_differences(output: Output, name: str, current: str, comparison: Compar
             output.say(
                 "copy.deleted", name=own, other=other, count=len(side.deleted), prefixes=describe_keys(side.deleted)
             )
-        if count := len(side.users or ()) + len(side.roles or ()):
+        if count := _count_users_and_roles(side):
             output.say("copy.users", name=own, count=count)
+
+
+def _count_users_and_roles(side: Side) -> int:
+    return len(side.users or ()) + len(side.roles or ())
+
+
+def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
+    """Name the copies that have no lost key, but may have users or roles that the cluster lacks."""
+    uncompared = []
+    for copy in copies:
+        if copy.relation is not Relation.CONTAINED or copy.comparison is None or copy.continued_by:
+            continue
+        theirs = copy.comparison.theirs
+        if theirs.users is None or theirs.roles is None:
+            uncompared.append(copy.name)
+        elif count := _count_users_and_roles(theirs):
+            output.note("copy.users", name=copy.name, count=count)
+    if uncompared:
+        output.note("copy.users-unknown", names=", ".join(uncompared))
 
 
 def _say_superseded(output: Output, copies: Sequence[DataCopy], current: str) -> None:

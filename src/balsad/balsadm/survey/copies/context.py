@@ -47,11 +47,15 @@ class SearchContext:
         """End the block at a failed read, and record that `name` was skipped for that reason."""
         try:
             yield
-        except HostSkipped:
-            pass  # the operator has ruled out ssh
         except (Problem, OSError, RequestError) as error:
-            problem = self.session.problem_of(error)
-            self.report_omission(name, self.sources.output.text.reason(problem.id, problem.facts))
+            self.report_failure(name, error)
+
+    def report_failure(self, name: str, error: Problem | OSError | RequestError) -> None:
+        """Record for the report that a copy or a place could not be read."""
+        if isinstance(error, HostSkipped):
+            return  # the operator has ruled out ssh
+        problem = self.session.problem_of(error)
+        self.report_omission(name, self.sources.output.text.reason(problem.id, problem.facts))
 
     def report_omission(self, name: str, reason: str) -> None:
         """Record for the report that a copy or a place was left out."""

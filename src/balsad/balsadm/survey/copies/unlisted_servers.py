@@ -14,9 +14,10 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
 from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
@@ -39,11 +40,11 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
     """Apply the table above. `peers` are this cluster's peer addresses. A host that cannot be read is skipped."""
     host = lead.host
     label = f"{host.name} ({host.place})"
-    with context.skipping(label):
-        if isinstance(lead.problem, HostUnreachable):
-            raise lead.problem  # `skipping` catches it like any failed read, and records it for the report
-        if not has_readable_files(lead):
-            return LeadResult()
+    if not has_readable_files(lead):
+        if lead.problem is not None and not _shows_server_is_gone(lead.problem):
+            context.report_failure(label, lead.problem)
+        return LeadResult()
+    with context.skipping(label):  # a failed read ends the block, and is recorded for the report
         if _has_client_url_of_member(context.facts, lead):
             return LeadResult(server=lead)  # a member, which a restore by hand has listed at a wrong peer URL
         if _has_data_dir_of_member(context, lead):
@@ -57,6 +58,14 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
         elif position.has_writes:
             context.report_omission(label, context.sources.output.text("copy.foreign"))
     return LeadResult()  # of another cluster, or unreadable
+
+
+def _shows_server_is_gone(problem: Problem) -> bool:
+    """Whether the host was searched, and has no such server. That is normal after a removal, and is not reported."""
+    if isinstance(problem, NotInstalled):
+        return problem.id != "unit-masked"  # systemd hides the settings of a masked unit, whose data may remain
+    # The host runs only other members; or the address is a loopback one, and this machine lacks that member.
+    return problem.id in ("data-of-others", "loopback-host")
 
 
 def _has_client_url_of_member(facts: Facts, lead: Installation) -> bool:

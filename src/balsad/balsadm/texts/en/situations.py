@@ -122,6 +122,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.v2": "Only {name} has {count} v2 key(s), which a merge cannot add: {prefixes}.",
     "copy.v2-unknown": "the v2 keys of {name} could not be read from its files",
     "copy.users": "Only {name} has {count} user(s) or role(s).",
+    "copy.users-unknown": "The users and roles of {names} were not compared: a running server lists them only for root, and only with a quorum.",
     "copy.diff": "To list the keys, use `diff --from COPY`.",
     "copy.settled": "Not compared, because other data was chosen or has been in use for over a week: {names}.",
     "copy.unrecorded": "The choice could not be recorded on {host}, so other machines may ask again: {reason}",

@@ -122,6 +122,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.v2": "有 {count} 个 v2 键仅存在于 {name} 中，合并无法添加它们：{prefixes}。",
     "copy.v2-unknown": "无法从 {name} 的文件中读取其 v2 键",
     "copy.users": "有 {count} 个用户或角色仅存在于 {name} 中。",
+    "copy.users-unknown": "未比较 {names} 的用户和角色：运行中的服务器只在有法定人数时才向 root 列出它们。",
     "copy.diff": "要列出这些键，请使用 `diff --from COPY`。",
     "copy.settled": "因已选用其他数据或其他数据已使用一周以上，未比较：{names}。",
     "copy.unrecorded": "无法在 {host} 上记录该选择，其他机器可能会再次询问：{reason}",
