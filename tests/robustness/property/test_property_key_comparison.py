@@ -42,7 +42,7 @@ def test_a_history_without_a_fork_has_no_witness_and_its_past_has_only_deleted_k
 
         result = compare(cluster.keys(), copy.keys())
 
-        assert result.theirs.is_continued, seed
+        assert result.theirs.may_be_earlier_state, seed
         assert not result.theirs.deleted, seed
         assert set(result.theirs.own) <= cluster.touched - cluster.values().keys(), seed
 

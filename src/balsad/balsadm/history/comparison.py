@@ -89,7 +89,7 @@ class Side:
     """The conflicts in which this side's version can follow from the other's, which may not have written at all."""
     deleted: Sequence[bytes] = ()
     """The keys that this side has deleted, and the other has unchanged."""
-    is_continued: bool = False
+    may_be_earlier_state: bool = False
     """Whether the other side may be a later state of this one: it is not behind, and has no witness."""
     users: frozenset[str] | None = None
     """Those that the other side lacks; None if either side's are unknown. The same holds for `roles` and `leases`."""
@@ -99,6 +99,10 @@ class Side:
     """Its own keys of the v2 API, without those that have a TTL. Only `with_v2` compares them."""
 
     @property
+    def is_continued(self) -> bool:
+        return self.may_be_earlier_state
+
+    @property
     def own_count(self) -> int:
         """The number of its own keys in both APIs."""
         return len(self.own) + len(self.own_v2)
@@ -106,7 +110,7 @@ class Side:
     @property
     def is_contained(self) -> bool:
         """Whether nothing shows a write to a key that the other side has not had."""
-        return self.is_continued and not self.own_count
+        return self.may_be_earlier_state and not self.own_count
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,7 +130,7 @@ class Comparison:
     @property
     def is_forked(self) -> bool:
         """Whether a witness proves that there are two histories."""
-        return not (self.ours.is_continued or self.theirs.is_continued)
+        return not (self.ours.may_be_earlier_state or self.theirs.may_be_earlier_state)
 
 
 def compare(ours: KeySet, theirs: KeySet) -> Comparison:
@@ -145,13 +149,13 @@ def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:
     can_prove_fork = bool(ours.entries and theirs.entries)
 
     def extend(side: Side, v2_side: Side) -> Side:
-        has_witness = can_prove_fork and not v2_side.is_continued
+        has_witness = can_prove_fork and not v2_side.may_be_earlier_state
         permanent = sorted(set(v2_side.own).difference(v2_side.leased))
         return replace(
             side,
             key_count=side.key_count + v2_side.key_count,
             own_v2=permanent,
-            is_continued=side.is_continued and not has_witness,
+            may_be_earlier_state=side.may_be_earlier_state and not has_witness,
         )
 
     return replace(
@@ -302,7 +306,7 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
         leased=[key for key in own if _unpack(side.entries[key]).is_leased],
         further=sorted(further),
         deleted=sorted(deleted),
-        is_continued=_continues(other, side),
+        may_be_earlier_state=_continues(other, side),
         users=_only_in(side.users, other.users),
         roles=_only_in(side.roles, other.roles),
         leases=_only_in(side.leases, other.leases),

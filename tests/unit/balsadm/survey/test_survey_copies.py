@@ -55,7 +55,7 @@ SCREENS = {
     "directory from before an upgrade": (file(9, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
     "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, Sign.SET_ASIDE),
     "a member was replaced since": (file(2), Screening(position=position(50, 60, "124")), ESTABLISHED, None),
-    "removed member with nothing new": (FORMER, replace(PAST, is_confirmed=True), ESTABLISHED, None),
+    "removed member with nothing new": (FORMER, replace(PAST, is_last_write_kept=True), ESTABLISHED, None),
     "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
     "higher revision": (file(0), Screening(position=position(501, 590)), YOUNG, Sign.AHEAD),
     "higher index": (file(0), Screening(position=position(50, 601)), YOUNG, Sign.AHEAD),
@@ -65,7 +65,7 @@ SCREENS = {
         YOUNG,
         Sign.AHEAD,
     ),
-    "v2 keys": (FORMER, replace(PAST, is_confirmed=True, has_unconfirmed_v2=True), ESTABLISHED, Sign.LEFT),
+    "v2 keys": (FORMER, replace(PAST, is_last_write_kept=True, has_unconfirmed_v2=True), ESTABLISHED, Sign.LEFT),
     "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, Sign.OTHER_WRITE),
     "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, Sign.REVISION_JUMP),
     "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
@@ -137,7 +137,7 @@ def test_a_snapshot_whose_lookup_has_failed_is_missed_only_if_a_key_proves_two_h
 def test_v2_keys_are_missed_after_a_restore_but_not_after_their_deletion_for_an_upgrade():
     comparison = with_v2(compare(shared().keys(), shared().keys()), V2State().key_set(), shared().keys())
     directory = replace(file(2, CopyKind.DIRECTORY), comparison=comparison)
-    screening = replace(PAST, is_confirmed=True, has_unconfirmed_v2=True)
+    screening = replace(PAST, is_last_write_kept=True, has_unconfirmed_v2=True)
 
     assert relate(directory, screening, RESTORED) is Relation.AHEAD
     assert relate(directory, screening, ESTABLISHED) is Relation.CONTAINED
@@ -148,7 +148,7 @@ def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():
     ours = theirs.fork().write({b"/jobs/0": None})
 
     assert related(file(2), theirs, ours).is_missed
-    assert not related(file(2), theirs, ours, screening=replace(PAST, is_confirmed=True)).is_missed
+    assert not related(file(2), theirs, ours, screening=replace(PAST, is_last_write_kept=True)).is_missed
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ def _show(context: Context, merge: Merge, name: str) -> None:
     details = {"common_revision": merge.comparison.common, **lists, **_show_accounts(context, copy)}
     output.result.update(missing=len(missing), changed=len(changed), leased=len(plan.leased))
     output.result.update(merge=details, merged=0, changed_meanwhile=[])
-    if missing and copy.is_continued:
+    if missing and copy.may_be_earlier_state:
         output.find("merge-maybe-deleted", count=len(missing))
     output.report(*merge.findings)
 

@@ -92,7 +92,7 @@ def _say_differences(output: Output, name: str, current: str, comparison: Compar
     for own, other, side in ((name, current, comparison.theirs), (current, name, comparison.ours)):
         if side.own_v2:
             output.say("copy.v2", name=own, count=len(side.own_v2), prefixes=describe_keys(side.own_v2))
-        if side.own_count and side.is_continued:
+        if side.own_count and side.may_be_earlier_state:
             output.say("copy.doubtful", name=own)
         if side.deleted:
             output.say(
@@ -124,6 +124,6 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
 def _say_superseded(output: Output, copies: Sequence[DataCopy], current: str) -> None:
     """State the lost deletions and overwritten values of another history, which are no reason for a choice."""
     for copy in copies:
-        if copy.relation is Relation.CONTAINED and copy.comparison and not copy.comparison.theirs.is_continued:
+        if copy.relation is Relation.CONTAINED and copy.comparison and not copy.comparison.theirs.may_be_earlier_state:
             _say_differences(output, copy.name, current, copy.comparison)
             return

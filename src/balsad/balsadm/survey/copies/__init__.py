@@ -1,21 +1,26 @@
-"""Every copy of a cluster's data, compared by its keys with the data that the cluster would continue with.
+"""Finds the writes that a cluster has lost, but that a *copy* of its data still has.
 
-comparison.py       the entry point: search -> screen -> compare all keys -> relation
-model.py            a copy as a plain value
-search.py           finds the copies; context.py has its inputs, and handles failed reads
-listed_members.py   its first step: the members
-leads.py            its second step: names the servers that the member list lacks; unlisted_servers.py reads them
-host_files.py       its third step: old directories and snapshots, chosen by file_selection.py
-reading.py          reads servers, old data directories and snapshots; backups.py, the timelines of the backup target
-packed.py           decides which compressed snapshots are opened
-damaged_members.py  decides which damaged members are salvaged on trial
-current.py          reads the data with which the copies are compared; current_source.py chooses it
-running_servers.py  reads a running server through its API
-given_up.py         determines the copies that were given up for the current data
-comparer.py         takes each copy through the modules below
-screen.py           decides which copies are compared; pure. screener.py reads for it
-log_evidence.py     the part of that decision that rests on Raft logs; pure
-later_states.py     saves the comparison of a history's earlier copies
-relations.py        decides what a comparison means, with containment.py and unrelated.py; pure
-choices.py          this machine's record of the copies that the operator has declined or merged
+A copy is a member's or a former member's data, an old data directory, a snapshot or a backup. For example, an operator
+has restored last night's snapshot by hand, and `member.old` still has today's keys. `doctor` and `recover` report that.
+
+Start with comparison.py, which runs the steps below, and model.py, which defines their result.
+
+1. Find the copies: search.py
+    listed_members               the members' data
+    leads, unlisted_servers      servers that the member list lacks
+    host_files, file_selection   old directories and snapshots
+    packed, backups              compressed snapshots; the backup targets
+2. Read the *current data*, with which the cluster would continue: current.py
+    current_source               which member or file that is
+    given_up, choices            the copies that the operator has already declined
+3. Select by cheap readings the copies that may have a lost write: screener.py
+    screen, log_evidence         the rules
+4. Compare all keys of those copies with the current data: comparer.py
+    damaged_members              salvages damaged files first
+    later_states                 reuses a result for older copies of the same history
+5. Decide what the differences mean: relations.py
+    containment                  whether anything is lost
+    unrelated                    copies without a common history
+
+The steps read files with reading.py and servers with running_servers.py. context.py handles failed reads.
 """

@@ -36,7 +36,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -54,13 +54,12 @@ class BackupCopy:
     anchor: Anchor
     archive: Archive
     point: RestorePoint
+    is_end_lost: bool
+    """Whether the next timeline records that it began without this one's last writes."""
 
 
 def stored_timelines(settings: BackupSettings, facts: Facts) -> Iterator[BackupCopy]:
-    """Yield the cluster's newest timelines since balsadm's last rebuild, from all targets. Raises Problem.
-
-    The relation of each is provisional: UNKNOWN if the next timeline began without its last writes, else CONTAINED.
-    """
+    """Yield the cluster's newest timelines since balsadm's last rebuild, from all targets. Raises Problem."""
     targets = load_targets(settings, patient=False).readable
     for target in targets:
         yield from _timelines_in(target, targets, facts)
@@ -108,12 +107,11 @@ def _timelines_in(target: TargetHistory, targets: list[TargetHistory], facts: Fa
             revision=point.revision,
             mark=f"{stored.timeline.id}-{point.revision}",
             written_at=(point.time_ms or stored.timeline.started_ms) / 1000,
-            relation=Relation.UNKNOWN if is_end_lost else Relation.CONTAINED,
             path=archive.target.url,
             timeline=label,
         )
         anchor = newest_anchor(ChangeStore(archive.target, stored.timeline.directory), stored)
-        yield BackupCopy(copy, anchor, archive, point)
+        yield BackupCopy(copy, anchor, archive, point, is_end_lost)
 
 
 def _is_of_other_cluster(stored: StoredTimeline, facts: Facts) -> bool:
@@ -140,7 +138,7 @@ def _starts_without(successor: StoredTimeline, revision: int) -> bool:
 async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
     """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum.
 
-    The result `is_confirmed` if the cluster has them, is DIFFERENT if it seems to have lost them, and else is neither.
+    The result says that the cluster has them, that it seems to have lost them (DIFFERENT), or neither.
     """
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
@@ -148,12 +146,12 @@ async def screen_timeline(client: Client | None, backup: BackupCopy, current: Da
     if client is not None:
         difference = await compare_events(client, anchor, current.revision)
         if difference is None:
-            return Screening(position=position, is_confirmed=True)
+            return Screening(position=position, is_last_write_kept=True)
         is_ahead = anchor.index > current.index or anchor.term > current.term
         if is_ahead or difference.reason in DIVERGED:
             return differs
-    # The cluster has shown nothing, so the provisional relation from `stored_timelines` counts.
-    return differs if copy.relation is Relation.UNKNOWN else Screening(position=position)
+    # The cluster has shown nothing, so the backups' own record decides.
+    return differs if backup.is_end_lost else Screening(position=position)
 
 
 def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:

@@ -3,7 +3,7 @@
 comparison.py calls it once the search has found all copies. Each is returned with its `relation`, after these stages:
 
 1. screen     Does a cheap reading suggest that the current data lacks one of its writes? (screener.py)
-              If not, the copy keeps its default relation, CONTAINED. Otherwise, it is a *suspect*.
+              If not, the copy stays UNSUSPECTED. Otherwise, it is a *suspect*.
 2. shortcuts  A suspect is not read further if it is *settled*: declined by the operator, or too old to matter.
               Nor is it if a later state of it has been compared. (later_states.py)
 3. compare    All keys of both sides are read, and relations.py decides what the differences mean.
@@ -60,7 +60,7 @@ class Comparer:
         return copies + self._relate_suspects(suspects)
 
     def _relate_suspects(self, suspects: dict[str, tuple[ReadCopy, Screening]]) -> list[DataCopy]:
-        """Do stages 2 and 3. The newest copy of a history comes first, so that earlier ones can take its result."""
+        """Compare the suspects. The newest copy of a history comes first, so that earlier ones can take its result."""
         copies = []
         later_states = LaterStates(self.search, self.current.data.now)
         for copy in ranked(read.copy for read, _ in suspects.values()):
@@ -71,7 +71,7 @@ class Comparer:
         return copies
 
     def _screen_with_log(self, read: ReadCopy) -> tuple[ReadCopy, Screening | None]:
-        """Do stage 1. Returns the copy, and the evidence if it is a suspect.
+        """Screen a copy. Returns it, and the evidence if it is a suspect.
 
         Of an old directory, only the db file was read so far. If that makes it a suspect, its log is transferred
         and stored in the search, and it is screened again.
@@ -134,7 +134,7 @@ class Comparer:
         screening = search.session.call(screen_timeline(client, backup, data.position))
         is_empty = copy.revision <= 1
         if is_empty or screen.find_sign(copy, screening, data) is None:
-            return replace(copy, relation=Relation.CONTAINED)
+            return copy
         if is_settled(copy, data):
             return replace(copy, relation=Relation.UNKNOWN, is_settled=True)
         search.sources.output.status("copy.compares", name=copy.name)
@@ -178,7 +178,7 @@ class Comparer:
         """Mark a copy whose keys could not be compared.
 
         It becomes UNKNOWN, which raises an alarm. But a recent copy of a data directory, for example, is compared
-        without any evidence of a loss. Such a copy stays CONTAINED, and the report names it as skipped.
+        without any evidence of a loss. Such a copy stays UNSUSPECTED, and the report names it as skipped.
         """
         if screen.find_sign(copy, screening, self.current.data) in screen.PRECAUTIONS:
             self.search.report_omission(copy.name, unknown.reason)

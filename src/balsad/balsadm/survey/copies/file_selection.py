@@ -1,4 +1,8 @@
-"""Decides from names, times and sizes which of a host's files are worth reading. Pure functions."""
+"""Decides from names, times and sizes which of a host's snapshots and old data directories are read. Pure functions.
+
+The survey searches them for writes that the cluster has lost, but a host may have thousands. A `listing` has the files
+that were found on one host. An `origin` says when its member's present data was created, and when it was put in place.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +19,7 @@ from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 _SNAPSHOTS_PER_DIRECTORY: Final = 2
 _NEWEST_MAX: Final = 4
 _MOVED_BY_REPAIR: Final = re.compile(rf"/(member|repair)\.(?=[\d-]+_){STAMP}(/|$)")
+"""Matches `/member.20261218-151200_042a1b2c`, but not an operator's `/member.20261218-151200`."""
 
 
 def is_from_repair(directory: StoredFile) -> bool:

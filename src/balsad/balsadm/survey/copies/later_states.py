@@ -13,7 +13,7 @@ If a test fails, the other copy is simply compared with the cluster itself.
 from __future__ import annotations
 
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.history.comparison import KeySet, Side, compare
+from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
 from balsad.balsadm.survey.copies.log_evidence import is_log_continued
@@ -84,7 +84,7 @@ class LaterStates:
             return False
         differences = compare(later_keys, keys).theirs
         if read.copy.kind is CopyKind.SNAPSHOT:  # a cluster keeps running after a snapshot, and may delete any key
-            return _may_be_merely_behind(differences)
+            return differences.may_be_earlier_state
         # A history may have ended in this directory, so a key that only it has may be lost.
         return may_have_only_expired_keys(differences)
 
@@ -116,10 +116,5 @@ def _holds_for_earlier_states(copy: DataCopy) -> bool:
     has_no_lost_write = copy.relation is Relation.CONTAINED
     if has_no_lost_write:
         # In another history, it may just have deleted the lost keys, which an earlier copy still has.
-        return _may_be_merely_behind(copy.comparison.theirs)
+        return copy.comparison.theirs.may_be_earlier_state
     return True
-
-
-def _may_be_merely_behind(differences: Side) -> bool:
-    """Whether later writes to the other data can explain all of a copy's differences from it."""
-    return differences.is_continued

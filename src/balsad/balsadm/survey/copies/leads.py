@@ -1,6 +1,8 @@
-"""The servers that are set up for a cluster, but are not in its member list. Fixes by hand corrupt exactly that list.
+"""Finds the servers that are set up for a cluster, but are not in its member list.
 
-A lead is a name and a peer URL from a member's `initial-cluster` or raft snapshots, from a copy, or from the record.
+A fix by hand, such as --force-new-cluster, drops members from that list, although their disks may have the newest data.
+search.py therefore collects *leads*: the names and peer URLs in `initial-cluster`, in raft snapshots and other files,
+and in the member lists that balsadm has recorded. This module selects the unlisted ones, and inspects their hosts.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ screener.py calls `with_log_evidence` after it has looked up the sample. For exa
 applied entry 60, and its log has a committed put at 61:
 
     at index 61, the current log       result
-    has the same request               `is_confirmed`: the cluster has the copy's last write
-    has another request, or none yet   `has_other_entries`: the cluster lacks an acknowledged write
+    has the same request               `is_last_write_kept`: the cluster has the copy's last write
+    has another request, or none yet   `has_lost_log_entry`: the cluster lacks an acknowledged write
     has already dropped its entries    neither
 """
 
@@ -37,7 +37,7 @@ def with_log_evidence(
     position, sampled = screening.position, screening.sampled
     if has_last_request(current, position):  # then the cluster has also had its v2 writes, which no sample covers
         screening = replace(screening, has_unconfirmed_v2=False)
-    if screening.is_confirmed:  # the sample has found its last v3 write, so only the v2 keys were in doubt
+    if screening.is_last_write_kept:  # the sample has found its last v3 write, so only the v2 keys were in doubt
         return screening
 
     shares_log = _is_whole_and_agrees(position, current)
@@ -53,8 +53,8 @@ def with_log_evidence(
     has_same_beginning = shares_log or sampled.has_last_write
     return replace(
         screening,
-        has_other_entries=lacks_entries(current, position, indexes_to_check),
-        is_confirmed=has_same_beginning and has_entries(current, position, indexes_to_check),
+        has_lost_log_entry=lacks_entries(current, position, indexes_to_check),
+        is_last_write_kept=has_same_beginning and has_entries(current, position, indexes_to_check),
     )
 
 

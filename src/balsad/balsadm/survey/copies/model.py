@@ -1,8 +1,11 @@
-"""`DataCopy`: one copy of a cluster's data. `CurrentData`: what it is compared with.
+"""The result of the search for lost writes, as plain values. `doctor` and `recover` base their advice on it.
 
-The search fills in what and where a copy is. The fields under "the result of the comparison" are valid only in the
-finished survey. For example, after a restore by hand, the replaced directory is AHEAD, and so `is_missed`. Once the
-operator declines it, it `is_settled` instead.
+A `DataCopy` is one place that holds the cluster's data, such as a snapshot. Its `Relation` says how it differs from the
+`CurrentData`, with which the cluster would continue: that of the serving members, or else the newest intact log.
+
+For example, after a restore by hand, the replaced data directory has more keys than the cluster. It is AHEAD, and the
+operator must choose between the two. If the operator keeps the cluster's data, `Choices` records that, and the
+directory is *settled*: later surveys do not ask again.
 """
 
 from __future__ import annotations
@@ -20,6 +23,8 @@ if TYPE_CHECKING:
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 """By how much a rebuild or a restore raises the revision."""
+UNKNOWN_REVISION: Final = 0
+"""Real revisions start at 1, so a copy with this one ranks below them all. JSON output has it too."""
 
 
 class CopyKind(StrEnum):
@@ -34,11 +39,14 @@ class CopyKind(StrEnum):
 
 
 class Relation(Enum):
-    """How a copy relates to the current data: that of the serving members, or else the newest intact log."""
+    """How a copy relates to the current data."""
 
     CURRENT = auto()
+    """It is the current data."""
+    UNSUSPECTED = auto()
+    """Its keys were not compared, and nothing has suggested a lost write. Each copy starts so, and most remain so."""
     CONTAINED = auto()
-    """Nothing shows a write that the current data lacks. Also if there is no current data."""
+    """Its keys were compared, and show no lost write."""
     AHEAD = auto()
     """It has everything that the current data has, and more."""
     DIVERGED = auto()
@@ -54,74 +62,76 @@ class Relation(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class DataCopy:
-    """A member, a former member, an old directory, a snapshot or a backup that holds the cluster's data.
-
-    Only `kind` and `name` are always set. Any other field keeps its default until a stage sets it:
-
-        reading its files    `revision`, `written_at`, `mark`, `is_damaged`, and where the files are;
-                             for a snapshot or an old directory, also `is_trusted` and `owner`
-        listing the backups  `revision`, `written_at`, `mark`, `path`, `timeline`, and a provisional `relation`
-        a salvage            `missing_revisions` and a corrected `revision`, or else `is_unusable`
-        the comparison       `relation`; on success `comparison`, `is_settled` and `is_leftover`, or else `unknown`
-        skipping that        `relation` and `is_settled`; or `continued_by`, with that copy's results
-
-    So `is_leftover` and `is_settled` are false for a copy without a sign of a lost write, whatever its age.
-    """
+class _Location:
+    """Where a copy is. This is known as soon as it is found."""
 
     kind: CopyKind
     name: str
-    """What selects it in `recover --from`."""
-    revision: int = 0
-    """0 if it is unknown. For files with a log, an upper bound."""
-    missing_revisions: int = 0
-    """How many earlier revisions a salvage would lose."""
-    written_at: float | None = None
+    """What selects it in `recover --from`: a member's name, `HOST:PATH`, `latest` or `timeline:N`."""
+    ssh: str = ""
+    """The ssh destination of its host; empty for this machine."""
+    path: str = ""
+    """A snapshot, the directory that contains `snap` and `wal`, or a backup target."""
+    timeline: str = ""
+    """Set only for a backup: the label of its history in the backup target."""
+    peer_url: str = ""
+    """Set only for a server that the member list does not have by this name."""
+    is_running: bool = False
+    is_trusted: bool = True
+    """False for a file that another user, its `owner`, could have written."""
+    owner: str = ""
 
-    # ---- the result of the comparison
-    relation: Relation = Relation.CONTAINED
-    """Only a sign of a lost write changes the default: see screen.py. Most copies have none, and are not compared."""
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Content(_Location):
+    """Adds what a copy's own files show. A *salvage* extracts the readable data from damaged files."""
+
+    revision: int = UNKNOWN_REVISION
+    """For files with a log, an upper bound."""
+    written_at: float | None = None
+    mark: str = ""
+    """A fingerprint of its content, by which `Choices` recognizes it even after a rename."""
+    cluster_id: str = ""
+    peers: frozenset[str] = frozenset()
+    """The peer URLs in its own member list."""
+    is_damaged: bool = False
+    has_db_only: bool = False
+    """Whether a directory has no usable log."""
+    missing_revisions: int = 0
+    """How many revisions below `revision` a salvage could not save."""
+    is_unusable: bool = False
+    """Whether a salvage has saved nothing."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DataCopy(_Content):
+    """A copy's location and content, with the outcome of its comparison with the current data:
+
+    outcome                                 `relation`     also set
+    no reason to compare it                 UNSUSPECTED
+    skipped, because it is settled          UNKNOWN        `is_settled`
+    the comparison has failed               UNKNOWN        `unknown`
+    compared                                by its keys    `comparison`, `is_settled`, `is_leftover`
+    a later copy of its history stands in   that copy's    `continued_by`, and those three fields of that copy
+    """
+
+    relation: Relation = Relation.UNSUSPECTED
     comparison: Comparison | None = None
-    """The current data is `ours` in it. None if no comparison was needed, or if it has failed."""
+    """In it, `ours` is the current data and `theirs` is the copy."""
     unknown: Unknown | None = None
     """Why the comparison has failed."""
     continued_by: str = ""
-    """The later copy of its history, whose relation and comparison these are."""
+    """The name of the later copy."""
     is_settled: bool = False
     """Whether other data was chosen, or it is too old to matter. It then blocks nothing."""
     is_leftover: bool = False
     """Whether it is a file whose last write is over a week old."""
-    mark: str = ""
-    """What identifies it in the record of a choice."""
-
-    # ---- its condition
-    is_trusted: bool = True
-    owner: str = ""
-    """Who else could have written a file that is not trusted."""
-    is_running: bool = False
-    is_damaged: bool = False
-    is_unusable: bool = False
-    """Whether a salvage has saved nothing."""
-
-    # ---- where it is
-    ssh: str = ""
-    """Empty for this machine."""
-    path: str = ""
-    """A snapshot, the directory that contains `snap` and `wal`, or a backup target."""
-    has_db_only: bool = False
-    """Whether a directory has no usable log."""
-    timeline: str = ""
-    """Set only for a backup."""
-    peer_url: str = ""
-    """Set for a server that the member list does not have by this name."""
-    peers: frozenset[str] = frozenset()
-    """The peer URLs in its own member list."""
-    cluster_id: str = ""
 
     @property
     def is_missed(self) -> bool:
-        """Whether it has, or may have, writes that the cluster lacks for no known reason."""
-        return self.relation not in (Relation.CURRENT, Relation.CONTAINED, Relation.FOREIGN) and not self.is_settled
+        """Whether it has, or may have, writes that the cluster lacks, and the operator has yet to decide on them."""
+        harmless = (Relation.CURRENT, Relation.UNSUSPECTED, Relation.CONTAINED, Relation.FOREIGN)
+        return self.relation not in harmless and not self.is_settled
 
     @property
     def is_server(self) -> bool:
@@ -155,10 +165,10 @@ class CurrentData:
     """The data with which the copies are compared."""
 
     position: DataPosition
-    """It was read after the copies, so no copy of its history is ahead of it."""
+    """Its term, index and revision. They were read after the copies, so no copy of its history is ahead of it."""
     now: float
     origin: DataOrigin | None = None
-    """The origin of the member that has had its data longest. None if no host was read."""
+    """When and how the member with the oldest data got it. None if no host was read."""
     choices: Choices = field(default_factory=Choices)
     needs_new_cluster: bool = False
     """Whether the members cannot regain a quorum, so that the cluster must be rebuilt from one copy."""

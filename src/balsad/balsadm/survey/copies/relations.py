@@ -10,7 +10,7 @@
     shares none                               the data from before an empty start             see unrelated.py
 
 In a comparison, `theirs` is the copy and `ours` is the current data. A side's *own* keys are those that only it has
-created or changed. A side *is continued* if, judging by the keys, the other side may be a later state of it.
+created or changed.
 """
 
 from __future__ import annotations
@@ -66,8 +66,7 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
     is_file_with_deletions = bool(theirs.deleted) and not copy.is_server
     if is_file_with_deletions:
         return False  # the cluster may have been restored to get these keys back
-    cluster_may_be_merely_behind = ours.is_continued
-    if cluster_may_be_merely_behind:
+    if ours.may_be_earlier_state:
         return True
     # There are two histories. The copy is ahead only if all differences are its own keys.
     return theirs.own_count > 0 and not comparison.conflicts
@@ -78,4 +77,4 @@ def _is_later_state_of_survivor(copy: DataCopy, comparison: Comparison, current:
     is_intact_server = copy.is_server and not copy.is_damaged
     if current.is_member and is_intact_server:
         return False  # each of two servers may have accepted writes of its own
-    return comparison.is_related and comparison.ours.is_continued
+    return comparison.is_related and comparison.ours.may_be_earlier_state

@@ -58,9 +58,9 @@ class Screening:
     """What the current data has of the first and last few writes of the copy's db file."""
     has_failed_lookup: bool = False
     """Whether `sampled` is incomplete, because a reading has failed."""
-    has_other_entries: bool = False
+    has_lost_log_entry: bool = False
     """Whether its log has an acknowledged write that the current log lacks."""
-    is_confirmed: bool = False
+    is_last_write_kept: bool = False
     """Whether the current data or its log has the copy's last acknowledged write."""
     has_unconfirmed_v2: bool = False
     """Whether it may have v2 keys, and the current log does not show its last request. No sample covers them."""
@@ -68,7 +68,7 @@ class Screening:
     @property
     def is_cleared(self) -> bool:
         """Whether the current data is seen to have the copy's last write, in both APIs."""
-        return self.is_confirmed and not self.has_unconfirmed_v2
+        return self.is_last_write_kept and not self.has_unconfirmed_v2
 
 
 def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
@@ -112,7 +112,7 @@ def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None
     position = screening.position
     if _is_ahead(position, later):
         return Sign.AHEAD
-    if screening.sampled.match is Match.DIFFERENT or screening.has_other_entries:
+    if screening.sampled.match is Match.DIFFERENT or screening.has_lost_log_entry:
         return Sign.OTHER_WRITE
     return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
 

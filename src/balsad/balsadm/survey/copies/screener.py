@@ -48,13 +48,13 @@ class Screener:
         return is_merely_recent and read.has_unread_log and self._has_no_own_key(read)
 
     def _read_evidence(self, read: ReadCopy) -> Screening:
-        """Do steps 1 and 2. The result `is_confirmed` if the current data is seen to have the copy's last v3 write."""
+        """Look up the sample, and compare the logs if that leaves a doubt."""
         screening = self._look_up_sample(read)
         if read.has_unread_log:  # it may have later writes, so the sample confirms nothing
             return screening
         if screen.has_last_write(screening):
-            screening = replace(screening, is_confirmed=True)
-        if screening.is_cleared:  # confirmed, and it has no v2 keys, which only the logs cover
+            screening = replace(screening, is_last_write_kept=True)
+        if screening.is_cleared:  # its last write is kept, and it has no v2 keys, which only the logs cover
             return screening
         if not read.position.has_log:
             return screening
@@ -66,7 +66,7 @@ class Screener:
         return with_log_evidence(screening, read.copy.kind, current_log, found_logs)
 
     def _look_up_sample(self, read: ReadCopy) -> Screening:
-        """Do step 1. If a reading fails, the result keeps what was found until then."""
+        """Look up the sample in the current data. If a reading fails, the result keeps what was found until then."""
         sampled, is_complete = Sampled(), False
         with self._search.skipping(read.copy.name):
             sampled = self._current.look_up(read.sample)

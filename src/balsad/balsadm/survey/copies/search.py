@@ -41,7 +41,9 @@ class CopySearch(SearchContext):
         self.packed: list[tuple[MemberHost, StoredFile]] = []
         """The compressed snapshots, which are still unread: see packed.py."""
         self.listings: dict[str, HostListing] = {}
+        """The files that were found on each server's host, by server name."""
         self.hung_places: list[str] = []
+        """The directories whose listing has timed out, as on a hung network mount."""
         self.has_leads = False
 
     def read_failed_members(self) -> None:

@@ -1,11 +1,13 @@
 """Reads the server behind a *lead*: an address that settings or files still name, but that the member list lacks.
 
-the server at that address is                   it could rejoin    its data is
-a member that is listed at a wrong peer URL     yes                that member's, and not read here
-a member that has moved                         no                 that member's, and not read here
-of another cluster                              no                 skipped
-a former member whose name was taken over       no                 a DIRECTORY
-any other former member                         yes                UNLISTED
+search.py calls this, because a former member may have writes that the cluster lacks, or may have to rejoin it.
+
+    the server at that address is                   it could rejoin    its data is
+    a member that is listed at a wrong peer URL     yes                that member's, and not read here
+    a member that has moved                         no                 that member's, and not read here
+    of another cluster, or unreadable               no                 reported as skipped
+    a former member whose name was taken over       no                 a copy of the kind DIRECTORY
+    any other former member                         yes                a copy of the kind UNLISTED
 """
 
 from __future__ import annotations

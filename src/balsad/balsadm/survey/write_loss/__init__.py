@@ -1,11 +1,18 @@
-"""Determines which writes an operation loses when it discards a member's data.
+"""Determines which writes a repair loses when it discards a member's data, so that its plan can state them.
 
-1. An estimate, from logs and a few sampled writes
-    kept_data                               its interface; kept_evidence reads for it
-    kept_log, kept_snapshot, kept_cluster   one implementation for each kind of surviving data
-    snapshot_mark, loss_size                the summary of a snapshot; the number of lost writes
-2. A comparison of all keys, where the estimate shows a loss or is uncertain
-    comparison_groups, lost_keys            which members are compared; the keys that they lose
-    compared_kept                           the corrected estimate
-3. lost_writes                              the statement that the plan prints, and the journal stores
+The data that survives is the *kept* data. For example, the restore of a snapshot at revision 100 over a member at 120
+loses revisions 101 to 120. operations/engine/data_gate.py runs these steps:
+
+1. Estimate the loss from logs and a few sampled writes
+    kept_data                               the interface of an estimate
+    kept_log, kept_snapshot, kept_cluster   one implementation for each kind of kept data
+    kept_evidence                           reads the samples
+    snapshot_mark                           summarizes a snapshot for the journal
+    loss_size                               counts the lost writes
+2. Compare all keys, where the estimate shows a loss or is uncertain
+    comparison_groups                       selects the members
+    lost_keys                               lists the keys that they lose
+    compared_kept                           corrects the estimate
+3. State the result
+    lost_writes                             what the plan prints, and the journal stores
 """

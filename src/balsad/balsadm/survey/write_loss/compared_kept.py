@@ -24,14 +24,10 @@ from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss, Loss, LossKind
 
 @dataclass(frozen=True, slots=True)
 class ComparedKept(Kept):
-    """Wraps the uncorrected `kept`, and answers the same questions. `losses` are the results of the comparisons."""
+    """Wraps the uncorrected `estimate`, and answers the same questions. `losses` come from the comparisons."""
 
-    kept: Kept
+    estimate: Kept
     losses: Sequence[KeyLoss]
-
-    @property
-    def _estimate(self) -> Kept:
-        return self.kept
 
     def _comparison_of(self, position: DataPosition) -> KeyLoss | None:
         """Return the result for a member; None if its keys were not compared."""
@@ -39,7 +35,7 @@ class ComparedKept(Kept):
 
     def history(self, position: DataPosition) -> Match:
         """Whether the member and the kept data are states of one history."""
-        compared, estimated = self._comparison_of(position), self._estimate.history(position)
+        compared, estimated = self._comparison_of(position), self.estimate.history(position)
         if compared is None:
             return estimated
         if estimated is Match.DIFFERENT:  # a proof, which keys cannot overrule
@@ -56,13 +52,13 @@ class ComparedKept(Kept):
         """Whether the comparison has seen all of the member's writes, or the fate of its newer ones is known."""
         if _is_unchanged_since(compared, position):
             return True
-        are_stated_as_lost = self._estimate.lacks(position) is not None
-        will_be_kept = self._estimate.follows(position)
+        are_stated_as_lost = self.estimate.lacks(position) is not None
+        will_be_kept = self.estimate.follows(position)
         return are_stated_as_lost or will_be_kept
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        compared, estimated = self._comparison_of(position), self._estimate.lacks(position)
+        compared, estimated = self._comparison_of(position), self.estimate.lacks(position)
         if compared is None:
             return estimated
         if is_proven_loss(estimated):  # a proof, which keys cannot overrule
@@ -78,21 +74,21 @@ class ComparedKept(Kept):
         compared = self._comparison_of(position)
         if compared is not None and compared.is_other_history:
             return False
-        return self._estimate.follows(position)
+        return self.estimate.follows(position)
 
     # ---- the keys change none of these answers
 
     def is_complete(self, positions: Sequence[DataPosition]) -> bool:
-        return self._estimate.is_complete(positions)
+        return self.estimate.is_complete(positions)
 
     def can_compare(self, position: DataPosition) -> bool:
-        return self._estimate.can_compare(position)
+        return self.estimate.can_compare(position)
 
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
-        return self._estimate.witnesses(positions)
+        return self.estimate.witnesses(positions)
 
     def covers_only_keys(self, position: DataPosition) -> bool:
-        return self._estimate.covers_only_keys(position)
+        return self.estimate.covers_only_keys(position)
 
 
 def _without_revisions(loss: Loss | None) -> Loss | None:

@@ -1,16 +1,13 @@
-"""Selects the members whose keys are all compared with the data that an operation keeps. Pure functions.
+"""Selects the members whose keys a repair's plan must read, to list what is lost with their data. Pure functions.
 
-Each comparison transfers a member's data, so as few as possible are made. For example, a restore discards three members
-whose logs agree, and end at the indexes 61, 60 and 60. They form one *group*, of which only the first is read.
+A repair discards the data of some members, and continues with the *kept data*: a snapshot, one member's data or the
+running cluster. The planner already has an `estimate` of each member's loss, from logs and a few sampled writes.
+Comparing all keys is exact, but transfers the member's data, so it is done as rarely as possible.
 
-The caller is planning a repair. `kept` is its estimate of the loss, from logs and a few sampled writes.
-The first row that applies to a member decides:
+For example, a restore discards three members whose logs agree, and end at the indexes 61, 60 and 60. The first has all
+writes of the others. They form one *group*, of which only the first is read.
 
-    has no writes, or supplies the kept data                  not compared
-    the serving members' hashes differ                        compared alone
-    loses keys by the estimate                                compared, in a group if possible
-    serves together with the kept data, and has its history   not compared
-    anything else                                             compared alone if the estimate is uncertain
+A member is given by its `DataPosition`: where its log and its db file end.
 """
 
 from __future__ import annotations
@@ -24,58 +21,58 @@ from balsad.balsadm.survey.write_loss.lost_keys import predicts_lost_keys
 
 
 def groups_to_compare(
-    kept: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
+    estimate: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
 ) -> list[list[DataPosition]]:
     """Group the members that lose writes, or whose writes the kept data is not seen to have.
 
     The first member of a group has the writes of the others, so only its keys are read.
 
-    `serving` are the members that have a quorum. `hashes_differ` says that HashKV shows different data among them.
+    `serving` are the members that have a quorum. `hashes_differ` says that HashKV has not shown them to be equal.
     """
     groups: list[list[DataPosition]] = []
-    # The newest log comes first, so that it leads its group. `_is_prefix` relies on this order.
+    # The newest log comes first, so that it leads its group. `_is_covered_by` relies on this order.
     for position in sorted(positions, key=lambda position: position.end, reverse=True):
-        if not position.has_writes or kept.is_source(position):
-            continue
+        if not position.has_writes or estimate.is_source(position):
+            continue  # it has nothing to lose, or its data is the kept data
         if hashes_differ:  # then no log shows which keys a member has
             groups.append([position])
-        elif _needs_comparison(kept, position, serving):
-            _add_to_group(kept, position, groups)
+        elif _needs_comparison(estimate, position, serving):
+            _add_to_group(estimate, position, groups)
     return groups
 
 
-def _needs_comparison(kept: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
-    """Whether a member's keys must be read although no hashes differ."""
-    if predicts_lost_keys(kept, position):
+def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+    """Whether the estimate says that the member loses keys, or is uncertain about that."""
+    if predicts_lost_keys(estimate, position):
         return True
-    if _serves_with_kept_data(kept, position, serving):
+    if _serves_with_kept_data(estimate, position, serving):
         return False  # its hash would show a difference
-    return kept.is_unconfirmed(position)
+    return estimate.is_unconfirmed(position)
 
 
-def _serves_with_kept_data(kept: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+def _serves_with_kept_data(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
     """Whether the member serves, the kept data gets its new writes, and both have one history."""
-    return position in serving and kept.follows(position) and kept.history(position) is Match.SAME
+    return position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME
 
 
-def _add_to_group(kept: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
+def _add_to_group(estimate: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
     """Add a member to the first group that has all its lost writes, or else begin a new group."""
     for group in groups:
-        if _is_prefix(kept, position, group[0]):
+        if _is_covered_by(estimate, position, group[0]):
             group.append(position)
             return
     groups.append([position])
 
 
-def _is_prefix(kept: Kept, position: DataPosition, later: DataPosition) -> bool:
+def _is_covered_by(estimate: Kept, position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    both_lose_keys = predicts_lost_keys(kept, position) and predicts_lost_keys(kept, later)
+    both_lose_keys = predicts_lost_keys(estimate, position) and predicts_lost_keys(estimate, later)
     has_intact_db = not later.db_reason
     return both_lose_keys and has_intact_db and _have_one_history(position, later)
 
 
 def _have_one_history(position: DataPosition, later: DataPosition) -> bool:
     """Whether the logs of two members agree, and their revisions fit those logs."""
-    if position.is_reported and later.is_reported:  # their logs are in use, and were not read
+    if position.is_reported and later.is_reported:  # running pods, which only report a status through the API
         return (position.cluster_id, position.term) == (later.cluster_id, later.term)
     return compare_logs(position, later) is Match.SAME and have_one_revision_count(position, later)

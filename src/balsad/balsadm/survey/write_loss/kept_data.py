@@ -26,7 +26,7 @@ from balsad.balsadm.survey.write_loss.lost_writes import Loss
 
 
 class Kept(ABC):
-    """The data that survives."""
+    """An estimate of what the surviving data has of each member's writes. Below, "it" is that data."""
 
     @abstractmethod
     def history(self, position: DataPosition) -> Match:

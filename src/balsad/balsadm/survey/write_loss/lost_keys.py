@@ -38,11 +38,13 @@ class _Proof(Enum):
     NONE = auto()
 
 
-def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool) -> KeyLoss:
+def describe_loss(
+    estimate: Kept, group: Sequence[DataPosition], comparison: Comparison, *, is_corrupt: bool
+) -> KeyLoss:
     """List the keys that are lost with a group, given the comparison of its first member with the kept data.
 
     The other members of the `group` are earlier states of the first, and lose no more than it does.
-    `kept` supplies the estimate. `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
+    `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
     shares_history = comparison.common is not None
@@ -54,16 +56,16 @@ def describe_loss(kept: Kept, group: Sequence[DataPosition], comparison: Compari
         conflicts=_list_keys(()),
         deleted=_list_keys(()),
         is_other_history=False,
-        is_continued=_may_be_merely_behind(theirs),
+        is_continued=theirs.may_be_earlier_state,
         can_be_merged=shares_history and has_own_key_without_lease,
     )
-    match _find_proof(kept, member, theirs, is_corrupt=is_corrupt):
+    match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):
         case _Proof.KEYS:
             return replace(
                 own_keys_only,
                 conflicts=_list_keys(comparison.conflicts),
-                deleted=_list_keys(_deleted_keys(kept, member, comparison)),
-                is_other_history=_are_writes_of_other_history(kept, member, comparison),
+                deleted=_list_keys(_deleted_keys(estimate, member, comparison)),
+                is_other_history=_are_writes_of_other_history(estimate, member, comparison),
             )
         case _Proof.ESTIMATE:
             return replace(own_keys_only, conflicts=_list_keys(comparison.conflicts))
@@ -82,17 +84,12 @@ def _find_proof(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrup
 
 def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
     """Whether neither lag nor corruption explains the member's differences."""
-    if _may_be_merely_behind(theirs):
+    if theirs.may_be_earlier_state:
         return False
     if is_corrupt:  # missing keys and other values are then the damage, so a sign of a write is needed
         has_new_keys_or_versions = bool(theirs.own or theirs.further)
         return has_new_keys_or_versions or predicts_lost_keys(estimate, member)
     return True
-
-
-def _may_be_merely_behind(side: Side) -> bool:
-    """Whether later writes to the other side can explain all differences."""
-    return side.is_continued
 
 
 def _are_writes_of_other_history(estimate: Kept, member: DataPosition, comparison: Comparison) -> bool:
@@ -105,7 +102,7 @@ def _are_writes_of_other_history(estimate: Kept, member: DataPosition, compariso
 def _deleted_keys(estimate: Kept, member: DataPosition, comparison: Comparison) -> Sequence[bytes]:
     """List the keys that the member has deleted, and that return with the kept data."""
     may_share_history = estimate.history(member) is not Match.DIFFERENT
-    if may_share_history and _may_be_merely_behind(comparison.ours):
+    if may_share_history and comparison.ours.may_be_earlier_state:
         # The member is a later state of the kept data, so it once had that side's own keys too.
         return sorted([*comparison.theirs.deleted, *comparison.ours.own])
     return comparison.theirs.deleted

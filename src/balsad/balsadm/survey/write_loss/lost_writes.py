@@ -113,7 +113,7 @@ class KeyLoss:
     is_other_history: bool
     """Whether the keys prove that the member is neither an earlier nor a later state of the kept data."""
     is_continued: bool
-    """Whether the kept data may be a later state of it."""
+    """Whether the member may be just an earlier state of the kept data. Journals store this name."""
     can_be_merged: bool
     """Whether it shares some history with the kept data, and has own keys without a lease."""
 
