@@ -7,12 +7,14 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
@@ -336,6 +338,27 @@ def test_a_member_that_is_down_during_an_unfinished_repair_gets_no_repair_of_its
     (finding,) = diagnose(facts, ["member-down"])
 
     assert (finding.remedy, finding.otherwise) == ("balsadm recover resume", "balsadm recover abandon")
+
+
+@pytest.mark.parametrize("is_pod", [False, True])
+def test_no_advice_promotes_the_learner_of_an_unfinished_repair(is_pod: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    kubectl = SimpleNamespace(typed=lambda *words: shlex.join(["kubectl", *words]))
+    statefulset = SimpleNamespace(pod_named_by=lambda host: "etcd-0", settings={}, kubectl=kubectl)
+    monkeypatch.setattr(routes, "selected", lambda: statefulset if is_pod else None)
+    facts = with_member(3, is_learner=True)
+
+    (usual,) = diagnose(facts, ["learner-stuck"])
+    (deferred,) = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=False)), ["learner-stuck"])
+
+    assert usual.remedy.endswith("member promote 3")
+    assert deferred.remedy == "balsadm recover resume"
+
+
+@pytest.mark.parametrize("health", Health)
+def test_a_member_that_skips_entries_is_reported_once(health: Health) -> None:
+    facts = with_member(3, health=health, host=HostEvidence(access=HostAccess.EXAMINED, skips_entries=True))
+
+    assert [finding.facts["state"] for finding in diagnose(facts, ["member-down"])] == ["skipping"]
 
 
 def test_no_advice_resumes_a_repair_that_is_running() -> None:

@@ -2,6 +2,9 @@
 
 Each finding is declared here, once: the function that finds it, the sources that it needs, its severity, how the guard
 alerts on it, and which other findings it explains. `declaration.py` describes the fields.
+
+`diagnose` runs the checks. A *situation* is what `balsadm recover` concludes from the same facts, with the command that
+it advises. Findings about an outage take their remedy from it, so that `doctor` and `recover` agree.
 """
 
 from __future__ import annotations
@@ -11,7 +14,17 @@ from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.doctor.causes import group_by_cause
-from balsad.balsadm.doctor.checks import availability, certificates, members, recovery, resources, setup, urls
+from balsad.balsadm.doctor.checks import (
+    availability,
+    certificates,
+    member_health,
+    members,
+    open_repair,
+    recovery,
+    resources,
+    setup,
+    urls,
+)
 from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
 from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
 from balsad.balsadm.doctor.checks.declaration import Check as Check
@@ -19,6 +32,7 @@ from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
 from balsad.balsadm.survey.table.situation import RECOVER, Situation
 
+# The sources: readings beyond the members' statuses, which are made only if a selected check needs them.
 METRICS: Final = "metrics"
 SAMPLE: Final = "sample"
 RESOURCES: Final = "resources"
@@ -31,7 +45,7 @@ MACHINE: Final = "machine"
 HOSTS: Final = "hosts"
 PEER_PORTS: Final = "peer-ports"
 
-_OF_STALE_BACKUPS: Final = ("changes-behind", "backup-old", "no-backup", "backup-unproven")
+_STALE_BACKUP_SYMPTOMS: Final = ("changes-behind", "backup-old", "no-backup", "backup-unproven")
 
 
 def _from_target(finding_id: str, **fields: Any) -> dict[str, Check]:
@@ -54,7 +68,7 @@ def _from_sample(finding_id: str, *needs: str, **fields: Any) -> dict[str, Check
 
 
 FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
-    **_from_target("backup-target-full", explains=(*_OF_STALE_BACKUPS, "guard-failing", "guard-lost")),
+    **_from_target("backup-target-full", explains=(*_STALE_BACKUP_SYMPTOMS, "guard-failing", "guard-lost")),
     **_from_target("backup-verification-failed", explains=("latest-not-restorable", "backup-unproven")),
     **_from_target("latest-not-restorable"),
     **_from_target("backup-damaged"),
@@ -62,12 +76,12 @@ FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
     # It may be the only sign of a restore by someone else.
     **_from_target("timeline-started", alerting=Alerting.ALSO_AS_INFO, explains=("latest-not-restorable",)),
     **_from_target("backup-copy-failing"),
-    **_from_target("backup-job-broken", explains=(*_OF_STALE_BACKUPS, "guard-lost")),
-    **_from_target("backups-of-other-cluster", explains=_OF_STALE_BACKUPS),
+    **_from_target("backup-job-broken", explains=(*_STALE_BACKUP_SYMPTOMS, "guard-lost")),
+    **_from_target("backups-of-other-cluster", explains=_STALE_BACKUP_SYMPTOMS),
     **_from_target("policy-outdated", explains=("changes-behind",)),
     **_from_target("policy-damaged"),
     **_from_target("guard-keys-differ"),
-    **_from_target("guard-failing", alerting=Alerting.EXPECTED_OF_OPERATION, explains=_OF_STALE_BACKUPS),
+    **_from_target("guard-failing", alerting=Alerting.EXPECTED_OF_OPERATION, explains=_STALE_BACKUP_SYMPTOMS),
     **_from_target("guard-lost"),
     **_from_target("guards-take-turns"),
     # The key may be kept elsewhere on purpose, so `doctor` passes.
@@ -78,13 +92,13 @@ FROM_BACKUP_TARGET: Final[dict[str, Check]] = {
 CHECKS: Final[dict[str, Check]] = {
     # ---- whether the cluster serves
     "repair-runs": Check(
-        recovery.repair_runs,
+        open_repair.repair_runs,
         is_advised=True,
         severity=INFO,
         in_status=True,
         alerting=Alerting.EXPECTED_OF_OPERATION | Alerting.EXPECTED_OF_REPLACEMENT,
     ),
-    "repair-unfinished": Check(recovery.repair_unfinished, is_advised=True, severity=ERROR, in_status=True),
+    "repair-unfinished": Check(open_repair.repair_unfinished, is_advised=True, severity=ERROR, in_status=True),
     "scaled-down": Check(availability.scaled_down, in_status=True),
     "no-leader": Check(
         availability.no_leader,
@@ -103,7 +117,7 @@ CHECKS: Final[dict[str, Check]] = {
         ),
     ),
     "member-down": Check(
-        availability.member_down,
+        member_health.member_down,
         is_advised=True,
         severity=ERROR,
         in_status=True,
@@ -112,13 +126,13 @@ CHECKS: Final[dict[str, Check]] = {
         explains_of_member=("applied-behind", "disk-slow", "peer-slow", "learner-stuck", "peer-url"),
     ),
     "member-hidden": Check(
-        availability.member_hidden,
+        member_health.member_hidden,
         severity=WARNING,
         in_status=True,
         alerting=Alerting.SILENT_MEMBER | Alerting.EXPECTED_OF_RESTART,
     ),
     "member-zombie": Check(
-        availability.member_zombie,
+        member_health.member_zombie,
         is_advised=True,
         severity=ERROR,
         in_status=True,
@@ -146,7 +160,7 @@ CHECKS: Final[dict[str, Check]] = {
         members.cluster_mismatch, is_advised=True, in_status=True, explains_of_member=("member-down",)
     ),
     "hash-differs": Check(members.hash_differs, (HASHES,), is_advised=True, severity=ERROR),
-    "disk-not-mounted": Check(availability.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
+    "disk-not-mounted": Check(member_health.disk_not_mounted, (HOSTS,), severity=ERROR, is_advised=True),
     "data-elsewhere": Check(availability.data_elsewhere, (HOSTS,), severity=ERROR, is_advised=True),
     "port-taken": Check(lambda facts: facts.machine.port_findings if facts.machine else (), (MACHINE,), severity=ERROR),
     # ---- certificates
@@ -163,7 +177,7 @@ CHECKS: Final[dict[str, Check]] = {
         explains=("timeline-started", "latest-not-restorable", "changes-behind", "data-elsewhere"),
     ),
     "backup-target-unreachable": Check(
-        recovery.backup_target_unreachable, (BACKUPS,), in_status=True, explains=_OF_STALE_BACKUPS
+        recovery.backup_target_unreachable, (BACKUPS,), in_status=True, explains=_STALE_BACKUP_SYMPTOMS
     ),
     **FROM_BACKUP_TARGET,
     "no-backup": Check(
@@ -237,7 +251,7 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
             continue
         for finding in check.run(facts):
             declared = _with_severity_and_advice(finding, check, facts)
-            findings.append(recovery.beside_repair(facts, declared))
+            findings.append(open_repair.defer_to_repair(facts, declared))
     return sorted(group_by_cause(findings, CHECKS), key=lambda finding: finding.severity != ERROR)
 
 

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.checks.availability import host_fields
+from balsad.balsadm.doctor.checks.member_health import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
 from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
 from balsad.balsadm.survey.table.situation import RECOVER

@@ -1,20 +1,18 @@
-"""Checks of backups and of unfinished repairs.
+"""Checks that the cluster could be restored from its backups. `diagnose` in `checks/__init__.py` runs them.
 
-`diagnose` in `checks/__init__.py` runs them, and replaces `remedy=""` by the repair that `recover` would advise.
-doctor/backups.py has gathered their facts. `facts.backups` is None if the target was not read, and empty if it has no
-backups. "proven" is the stored state of a backup that has passed its restore test.
+doctor/backups.py has read the *target*, the directory or bucket with the backups, into:
+
+    facts.backups           the snapshots; None if it was not read. "proven" ones have passed their restore test
+    facts.backup_findings   findings that were made while reading it, which `from_backup_target` selects by ID
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
-from balsad.balsadm.survey.situations import situation_of
 
 _HOUR_S: Final = 3600
 _OLD_HOURS: Final = 25
@@ -64,7 +62,10 @@ def data_lost(facts: Facts) -> Iterable[Finding]:
 
 
 def _are_backups_cleared(facts: Facts) -> bool:
-    """Whether the backups have nothing to recover: their keys were compared, or the operator has given them up."""
+    """Whether the backups have nothing to recover: their keys were compared, or the operator has given them up.
+
+    `facts.copies` are the places with stored data. One `is_missed` if it may have writes that the cluster lacks.
+    """
     backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
     is_declined_or_compared = any(copy.is_settled or copy.comparison is not None for copy in backups)
     return is_declined_or_compared and not any(copy.is_missed for copy in backups)
@@ -82,28 +83,3 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
     if facts.backups and facts.machine is not None and facts.machine.shares_disk:
         remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})
-
-
-# ---- an unfinished repair
-
-_INTERFERING: Final = re.compile(r"^(balsadm (recover|restore|member)|id =|--initial-cluster)| etcdctl member ")
-"""Remedies that would interfere with an unfinished repair."""
-
-
-def repair_runs(facts: Facts) -> Iterator[Finding]:
-    if facts.repair is not None and facts.repair.is_running:
-        yield Finding(id="repair-runs", about=facts.repair.id, remedy="")
-
-
-def repair_unfinished(facts: Facts) -> Iterator[Finding]:
-    if facts.repair is not None and not facts.repair.is_running:
-        yield Finding(id="repair-unfinished", about=facts.repair.id, remedy="")
-
-
-def beside_repair(facts: Facts, finding: Finding) -> Finding:
-    """Replace a finding's remedy by the situation's command if it would interfere with an unfinished repair."""
-    is_from_table = "situation" in finding.facts  # the table of situations knows about the repair
-    interferes = any(_INTERFERING.search(command) for command in (finding.remedy, finding.otherwise))
-    if facts.repair is None or is_from_table or not interferes:
-        return finding
-    return replace(finding, remedy=situation_of(facts).command, otherwise="")

@@ -1,0 +1,55 @@
+"""Reports an open repair, and keeps the other findings from advising anything that would interfere with it.
+
+A repair is *open* (`facts.repair`) while it runs, and after an interruption until it is resumed or abandoned. Its
+intermediate states look like faults. For example, it has added a learner, and `learner-stuck` would advise promoting
+that by hand. So `diagnose` in `checks/__init__.py` passes every finding through `defer_to_repair`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.survey.situations import situation_of
+
+_REPAIR_COMMANDS: Final = ("balsadm recover", "balsadm restore", "balsadm member")
+_SETTINGS_IN_FLUX: Final = ("id =", "--initial-cluster")
+"""The cluster ID in the cluster file, and the member list in etcd's flags. The repair may yet change both."""
+
+
+def repair_runs(facts: Facts) -> Iterator[Finding]:
+    """Report a repair that is in progress. `diagnose` adds the remedy."""
+    if facts.repair is not None and facts.repair.is_running:
+        yield Finding(id="repair-runs", about=facts.repair.id, remedy="")
+
+
+def repair_unfinished(facts: Facts) -> Iterator[Finding]:
+    """Report a repair that was interrupted. `diagnose` adds the remedy."""
+    if facts.repair is not None and not facts.repair.is_running:
+        yield Finding(id="repair-unfinished", about=facts.repair.id, remedy="")
+
+
+def defer_to_repair(facts: Facts, finding: Finding) -> Finding:
+    """Replace a remedy that would interfere by what `recover` advises: usually to resume the repair, or to watch it."""
+    has_advice_of_recover = "situation" in finding.facts  # `diagnose` adds this field together with that advice
+    if facts.repair is None or has_advice_of_recover:
+        return finding
+    if _interferes(finding.remedy) or _interferes(finding.otherwise):
+        return replace(finding, remedy=situation_of(facts).command, otherwise="")
+    return finding
+
+
+def _interferes(remedy: str) -> bool:
+    """Whether a remedy, which is a command or a setting and is never translated, concerns the members or their data.
+
+    A check cannot declare this: `repair-blocked`, for one, passes on the command of any refusal.
+    """
+    return remedy.startswith((*_REPAIR_COMMANDS, *_SETTINGS_IN_FLUX)) or _runs_etcdctl_member(remedy)
+
+
+def _runs_etcdctl_member(command: str) -> bool:
+    """Recognize `VARIABLES etcdctl member ...` and, for a pod, `kubectl exec ... -- etcdctl FLAGS member ...`."""
+    _, _, arguments = command.partition(" etcdctl ")
+    return "member" in arguments.split()
