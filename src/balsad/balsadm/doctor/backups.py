@@ -19,14 +19,17 @@ from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.doctor.gather import BACKUPS_READ, Gatherer
+from balsad.balsadm.doctor.gather import with_unread
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
-from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
 
 if TYPE_CHECKING:
+    from balsad.balsadm.backup.archive import Backup
     from balsad.balsadm.backup.settings import BackupSettings
     from balsad.balsadm.backup.timelines.health import BackupHealth
 
+_BACKUPS_MAX: Final = 48
+"""How many backups are kept in the facts."""
 _NOT_MOUNTED: Final = "target-empty"
 """The ID of the problem that a directory has lost its backups, as a mount point does without its disk."""
 _POLICY_OUTDATED: Final = "policy-outdated"
@@ -34,20 +37,22 @@ _FIXED_BY_PROTECT: Final = (_POLICY_OUTDATED, "guard-keys-differ", "backups-of-o
 """The IDs of the faults in a target's setup."""
 
 
-def gather_backups(sources: Sources, gatherer: Gatherer) -> None:
-    """Add the backup jobs and both targets to the facts. Raises Problem if their settings are invalid."""
+def with_backups(sources: Sources, facts: Facts) -> Facts:
+    """Add the backup jobs and both targets to the facts."""
     from balsad.balsadm.backup.schedule.installed import job_findings
 
-    connection = sources.session.connection
-    if not has_backups(sources):
-        gatherer.unread("backups", connection.label, sources.output.text("doctor.no-cluster"), is_fault=False)
-        return
-    revision = _current_revision(sources, gatherer.facts)
-    if connection.cluster is not None:
-        gatherer.facts = replace(gatherer.facts, backup_findings=tuple(job_findings(connection.cluster)))
-    if (second := sources.backups.for_copy()) is not None:
-        gatherer.facts = _with_second_target(sources, gatherer.facts, second, revision)
-    _gather_first_target(sources, gatherer, revision)  # last, because it drops the findings that repeat its own
+    connection, texts = sources.session.connection, sources.output.text
+    try:  # each reading is kept if the next one fails
+        if not has_backups(sources):
+            return with_unread(facts, "backups", connection.label, texts("doctor.no-cluster"), is_fault=False)
+        revision = _current_revision(sources, facts)
+        if connection.cluster is not None:
+            facts = replace(facts, backup_findings=tuple(job_findings(connection.cluster)))
+        if (second := sources.backups.for_copy()) is not None:
+            facts = _with_second_target(sources, facts, second, revision)
+        return _with_first_target(sources, facts, revision)  # last, because it drops the findings that repeat its own
+    except Problem as problem:  # invalid backup settings must not hide the state of the members
+        return with_unread(facts, "backups", connection.title, texts(f"problem.{problem.id}", **problem.facts))
 
 
 def _current_revision(sources: Sources, facts: Facts) -> int:
@@ -61,7 +66,7 @@ def _current_revision(sources: Sources, facts: Facts) -> int:
     return revision
 
 
-def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) -> None:
+def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:
     """Add the first target's backups and findings, or the reason why it cannot be read."""
     from balsad.balsadm.backup.timelines.health import backup_health
 
@@ -70,15 +75,14 @@ def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) ->
         health = backup_health(sources.backups, revision, archive)
     except Problem as problem:
         url, reason = archive.target.url, sources.output.text.reason(problem.id, problem.facts)
-        gatherer.unread("backups", url, reason)
         if problem.id == _NOT_MOUNTED:
             remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
             unmounted = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
-            gatherer.facts = replace(gatherer.facts, backup_findings=(*gatherer.facts.backup_findings, unmounted))
-        return
-    gatherer.backups(health.backups[:BACKUPS_READ], health.target)
+            facts = replace(facts, backup_findings=(*facts.backup_findings, unmounted))
+        return with_unread(facts, "backups", url, reason)
+    backups = tuple(map(_describe_backup, health.backups[:_BACKUPS_MAX]))
+    facts = replace(facts, backups=backups, backup_target=health.target)
 
-    facts = gatherer.facts
     of_first_target = []
     for finding in health.findings:
         if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
@@ -87,7 +91,17 @@ def _gather_first_target(sources: Sources, gatherer: Gatherer, revision: int) ->
     gathered_before = list(facts.backup_findings)
     if any(finding.id == _POLICY_OUTDATED for finding in of_first_target):  # one command updates both targets
         gathered_before = [finding for finding in gathered_before if finding.facts.get("cause") != _POLICY_OUTDATED]
-    gatherer.facts = replace(facts, backup_findings=(*of_first_target, *gathered_before), backup_health=health)
+    return replace(facts, backup_findings=(*of_first_target, *gathered_before), backup_health=health)
+
+
+def _describe_backup(backup: Backup) -> BackupFacts:
+    return BackupFacts(
+        taken=backup.manifest.taken.timestamp(),
+        state=backup.state,
+        revision=backup.manifest.revision,
+        member=backup.manifest.member.name,
+        size=backup.manifest.file.size,
+    )
 
 
 def _after_mounting(url: str) -> str:

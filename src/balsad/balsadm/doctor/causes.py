@@ -1,6 +1,7 @@
 """Grouping of findings by root cause, so that one fault gives one finding with its symptoms under it.
 
 Example: an expired certificate explains `no-leader`, which explains each `member-down`. Only `cert-expiry` remains.
+`diagnose` in `checks/__init__.py` calls it. There, each check declares which findings it `explains`.
 """
 
 from __future__ import annotations

@@ -8,13 +8,12 @@ backup settings with which they are read.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem, ignored
-from balsad.balsadm.cluster.connection import page_tls
-from balsad.balsadm.doctor.backups import gather_backups
+from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.doctor import gather
+from balsad.balsadm.doctor.backups import with_backups
 from balsad.balsadm.doctor.checks import (
     BACKUPS,
     CERTIFICATES,
@@ -24,12 +23,11 @@ from balsad.balsadm.doctor.checks import (
     PEER_PORTS,
     USERS,
 )
-from balsad.balsadm.doctor.gather import Gatherer
 from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
 _NO_SHELL: Final = "no-ssh"
-"""balsad's image has no shell, and no member to find with one. A guard there must still check the cluster."""
+"""The ID of the problem that no shell can be run, as in balsad's container image. That has no member to find."""
 
 
 def collect(
@@ -41,50 +39,39 @@ def collect(
     uses_ssh: bool,
     hashes_large_stores: bool,
 ) -> Facts:
-    """Add the `wanted` sources to the facts. This machine's files are read below `root`."""
-    connection = sources.session.connection
-    gatherer = Gatherer(facts, sources.session.client, sources.session.loop)
+    """Add the `wanted` sources to the facts. This machine's files are read below `root`, which tests change."""
+    session, texts = sources.session, sources.output.text
+    connection, client = session.connection, session.client
     if CERTIFICATES in wanted:
         is_own = connection.cert and not connection.borrowed_from  # not taken from a member's settings
-        gather_certificates(sources, gatherer, [connection.cert] if is_own else [])
+        facts = gather.with_certificates(facts, connection, [connection.cert] if is_own else [])
         if connection.cacert:
-            gatherer.ca_file(connection.cacert)
+            facts = gather.with_ca_file(facts, connection.cacert)
     if facts.responding:
         if METRICS in wanted:
-            gatherer.metrics(connection, sources.output.text, uses_ssh=uses_ssh)
+            facts = gather.with_metrics(facts, connection, texts, uses_ssh=uses_ssh)
         if PEER_PORTS in wanted:  # after the certificates, whose connections need not be repeated
-            gatherer.peer_ports()
+            facts = gather.with_peer_ports(facts)
         if USERS in wanted:
-            gatherer.users()
+            facts = gather.with_auth_status(facts, client, session.loop)
         if HASHES in wanted:
-            if hashes_large_stores:
-                gatherer.hashes()
+            if gather.is_hashing_costly(facts) and not hashes_large_stores:
+                facts = gather.with_skipped_hashes(facts, texts("doctor.too-large"))
             else:
-                gatherer.hashes(if_large=sources.output.text("doctor.too-large"))
+                facts = gather.with_hashes(facts, client, session.loop)
     is_cluster_known = bool(facts.members) or connection.cluster is not None
     if BACKUPS in wanted and is_cluster_known:
-        try:
-            gather_backups(sources, gatherer)
-        except Problem as problem:  # an invalid target must not hide the state of the members
-            gatherer.unread("backups", connection.title, sources.output.text(f"problem.{problem.id}", **problem.facts))
+        facts = with_backups(sources, facts)
     if MACHINE in wanted:  # after the backups, because it checks the disk of their target
-        _gather_machine(gatherer, root)
-    return gatherer.facts
+        facts = _with_machine(facts, root)
+    return facts
 
 
-def gather_certificates(sources: Sources, gatherer: Gatherer, files: Sequence[str] = ()) -> None:
-    """Add the certificates without verifying them, so that invalid ones can be read too."""
-    tls = page_tls(replace(sources.session.connection, insecure_skip_tls_verify=True))
-    if tls is not None:
-        gatherer.certificates(tls, files)
-
-
-def _gather_machine(gatherer: Gatherer, root: str) -> None:
+def _with_machine(facts: Facts, root: str) -> Facts:
     """Add the facts about this machine, and about the member of the cluster that runs on it, if one does."""
     from balsad.balsadm.doctor.machine import inspect_machine
     from balsad.balsadm.hosts.local_clusters import find_installed, port_conflicts
 
-    facts = gatherer.facts
     client_addresses = {address(url) for member in facts.members for url in member.client_urls}
     installed = []
     with ignored(_NO_SHELL):
@@ -104,4 +91,4 @@ def _gather_machine(gatherer: Gatherer, root: str) -> None:
         data_dir = os.path.join(root, data_dir.lstrip("/"))
     machine = inspect_machine(root, flags, data_dir, facts.backup_target)
     port_findings = tuple(conflict.finding for conflict in conflicts if conflict.holder.server is local_member)
-    gatherer.facts = replace(facts, machine=replace(machine, port_findings=port_findings))
+    return replace(facts, machine=replace(machine, port_findings=port_findings))

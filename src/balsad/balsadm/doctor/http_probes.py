@@ -1,4 +1,7 @@
-"""Metrics and certificates of members, read over HTTP and TLS outside etcd's gRPC API."""
+"""Reads the members' metrics and certificates over HTTP and TLS, outside etcd's gRPC API.
+
+`gather.py` and `member_certificates.py` run these probes through `map_concurrently`, which catches their errors.
+"""
 
 from __future__ import annotations
 
@@ -11,12 +14,13 @@ from typing import TypeVar
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
-from balsad.balsadm.doctor.gather import REQUEST_S
+from balsad.balsadm.doctor.key_hashes import REQUEST_S
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, MemberFacts
 from balsad.balsadm.texts import Texts
 from balsad.base.tls.names import is_for_host
@@ -25,14 +29,14 @@ S = TypeVar("S")
 T = TypeVar("T")
 
 
-def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tuple[S, T | str]]:
+def map_concurrently(items: Sequence[S], function: Callable[[S], T]) -> list[tuple[S, T | Unknown]]:
     """Call a function on all items at once. Returns each item with its result, or with the reason for its failure."""
 
-    def attempt(item: S) -> T | str:
+    def attempt(item: S) -> T | Unknown:
         try:
             return function(item)
         except (OSError, HTTPException, ValueError) as error:
-            return why_unreachable(error)
+            return Unknown(why_unreachable(error))
 
     with ThreadPoolExecutor(max_workers=max(1, len(items))) as threads:
         return list(zip(items, threads.map(attempt, items), strict=True))
@@ -57,7 +61,7 @@ def read_metrics(
         may_use_ssh = uses_ssh and connection.cluster is not None
         try:
             probe = probe_of(known, connection, uses_ssh=may_use_ssh)
-            if probe is None:
+            if probe is None:  # its host may not be contacted
                 raise Problem("top-host-skipped") from error
             metrics, clock = probe.read_metrics()
         except Problem as problem:
@@ -78,7 +82,7 @@ def connect(url: str) -> None:
 
 def presented_certificates(
     places: Sequence[tuple[str, str]], tls: SSLContext
-) -> list[tuple[str, CertificateFacts | str]]:
+) -> list[tuple[str, CertificateFacts | Unknown]]:
     """Connect to each (name, URL) with TLS. Returns the name with the certificate, or with the reason for a failure."""
     secure = [(about, url) for about, url in places if url.startswith("https://")]
     results = map_concurrently(secure, lambda place: _presented_certificate(*place, tls))

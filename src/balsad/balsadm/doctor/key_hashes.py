@@ -1,4 +1,7 @@
-"""Reads each voter's hash of all keys at one revision. If a compaction interferes, a newer revision is tried."""
+"""Reads each voter's hash of all keys at one revision. If a compaction interferes, a newer revision is tried.
+
+`gather.with_hashes` calls it, and `Facts.divergent` compares the results to find members with different data.
+"""
 
 from __future__ import annotations
 

@@ -45,7 +45,7 @@ def _old_data_dirs(data_dir: str) -> Iterator[OldDataDir]:
         siblings = [path for path in sorted(directory.parent.glob(f"{directory.name}.*")) if (path / "member").is_dir()]
         for path in [*siblings, *sorted(directory.glob("member.*"))]:
             if path.is_dir():
-                yield OldDataDir(path=str(path), changed=_moved_at(path))
+                yield OldDataDir(path=str(path), moved_at=_moved_at(path))
     except OSError:
         return
 

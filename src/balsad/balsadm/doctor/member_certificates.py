@@ -65,7 +65,7 @@ def read_certificates(
         if isinstance(result, CertificateFacts):
             certificates.append(replace(result, about=routes.file_name(result.about)))
         elif about not in silent:  # such a member has a finding of its own
-            unread[routes.file_name(about)] = result
+            unread[routes.file_name(about)] = result.reason
     for about, result in http_probes.presented_certificates(peers, tls):
         if isinstance(result, CertificateFacts):
             # Peers check names by their own rules.

@@ -14,24 +14,21 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import (
     diagnose,
 )
-from balsad.balsadm.doctor.collection import gather_certificates
-from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.doctor.gather import with_certificates, with_hashes
 from balsad.balsadm.survey.api_facts import initial_facts
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.readings.cluster import Facts, members_of
-from balsad.client.client import Client
 
 if TYPE_CHECKING:
     from balsad.balsadm.cluster.cluster_client import ClusterClient
 
 
-def refuse_expired_certificates(sources: Sources, client: Client, statuses: Sequence[MemberStatus] = ()) -> None:
+def refuse_expired_certificates(sources: Sources, statuses: Sequence[MemberStatus] = ()) -> None:
     """Raises Problem if a certificate of these members, or else of an endpoint, has expired."""
     facts = Facts(now=time.time(), endpoints=sources.session.connection.endpoints, members=members_of(statuses))
-    gatherer = Gatherer(facts, client, sources.session.loop)
-    gather_certificates(sources, gatherer)
-    for certificate in gatherer.facts.certificates:
+    facts = with_certificates(facts, sources.session.connection)
+    for certificate in facts.certificates:
         if certificate.expires_at <= facts.now:
             date = datetime.fromtimestamp(certificate.expires_at).date().isoformat()
             raise Problem("certificate-ended", code=REFUSED, name=certificate.about, date=date)
@@ -42,12 +39,11 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
     members = cluster.probe_if_up()
     if not members:
         return
-    gatherer = Gatherer(Facts(now=time.time(), members=members_of(members)), cluster.client, sources.session.loop)
-    gatherer.hashes()
-    if gatherer.facts.divergent or cluster_health(members).has_alarm("CORRUPT"):
+    facts = with_hashes(Facts(now=time.time(), members=members_of(members)), cluster.client, sources.session.loop)
+    if facts.divergent or cluster_health(members).has_alarm("CORRUPT"):
         raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
-    refuse_unhashed_member(gatherer.facts)
-    for name, unknown in gatherer.facts.unknown_hashes.items():
+    refuse_unhashed_member(facts)
+    for name, unknown in facts.unknown_hashes.items():
         sources.output.note("rebuild.keys-uncompared", member=name, reason=unknown.reason)
 
 

@@ -2,6 +2,9 @@
 
 `ids` are the checks that were requested by name, as in `balsadm doctor hash-differs`. They are empty for a plain
 `doctor`, which runs all checks at a moderate cost. `recover` names all of its checks.
+
+`health.py` asks it twice: how deep the *survey* of the members and their hosts goes, and then which further *sources*,
+such as METRICS or BACKUPS, are read.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 import pytest
 
-from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.doctor.gather import with_hashes
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
@@ -21,10 +21,10 @@ def test_a_difference_is_found_although_the_probed_revision_has_been_compacted()
             writer = Client([server.url], loop=loop)
             loop.run(writer.kv.compact(4, physical=True))
             loop.run(writer.close())
-        gatherer = Gatherer(Facts(now=0.0, members=tuple(probed)), Client([first.url], loop=loop), loop)
+        client = Client([first.url], loop=loop)
 
-        gatherer.hashes()
+        facts = with_hashes(Facts(now=0.0, members=tuple(probed)), client, loop)
 
-        loop.run(gatherer.client.close())
-    assert gatherer.facts.unknown_hashes == {}
-    assert list(gatherer.facts.divergent) == ["m2"]
+        loop.run(client.close())
+    assert facts.unknown_hashes == {}
+    assert list(facts.divergent) == ["m2"]

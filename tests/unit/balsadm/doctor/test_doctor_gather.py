@@ -6,11 +6,9 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from balsad.balsadm.cluster.connection import Connection
-from balsad.balsadm.doctor.gather import Gatherer
+from balsad.balsadm.doctor.gather import with_metrics
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.texts import Texts
-from balsad.client import Client
-from balsad.client.loops import SmallLoop
 
 
 class Page(BaseHTTPRequestHandler):
@@ -27,15 +25,15 @@ def test_http_endpoints_are_queried_for_a_member_address_without_a_scheme() -> N
     """As at `--endpoints 127.0.0.1:2379`, a forwarded port."""
     server = HTTPServer(("127.0.0.1", 0), Page)
     threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-    endpoint, loop = f"127.0.0.1:{server.server_port}", SmallLoop()
+    endpoint = f"127.0.0.1:{server.server_port}"
     member = MemberFacts(name="m1", id="1", role="leader", endpoint=endpoint)
-    gatherer = Gatherer(Facts(now=0.0, members=(member,)), Client([endpoint], loop=loop), loop)
+    facts = Facts(now=0.0, members=(member,))
     try:
-        gatherer.metrics(Connection(endpoints=(endpoint,)), Texts("en"), uses_ssh=False)
+        facts = with_metrics(facts, Connection(endpoints=(endpoint,)), Texts("en"), uses_ssh=False)
     finally:
         server.shutdown()
         server.server_close()
 
-    (gathered,) = gatherer.facts.members
+    (gathered,) = facts.members
     assert gathered.metrics is not None and gathered.metrics.value("process_start_time_seconds") == 7
-    assert gatherer.facts.unread == ()
+    assert facts.unread == ()

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
-from balsad.balsadm.survey.host_visits.process_state import is_about_other_certificate
+from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate
 from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence
@@ -111,7 +111,7 @@ def test_the_rejection_of_a_client_does_not_blame_the_certificates_of_members(me
     found = diagnosis(entry("warn", message, error=error), running=True)
 
     assert found.message_id.startswith("certificate-")
-    assert is_about_other_certificate(found, frozenset({"10.0.0.31", "10.0.0.32"})) == is_other
+    assert is_about_client_certificate(found, frozenset({"10.0.0.31", "10.0.0.32"})) == is_other
 
 
 def test_only_stops_in_quick_succession_are_blamed_on_another_program():

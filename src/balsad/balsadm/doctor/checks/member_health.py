@@ -4,7 +4,8 @@
 `diagnose` in `checks/__init__.py` runs the checks, and replaces `remedy=""` by the repair that `recover` would advise.
 
 A finding's fields select its text in texts/, `finding.ID.STATE.VARIANT`, and fill in the placeholders. For example,
-{"state": "stopped", "variant": "exited"} selects `finding.member-down.stopped.exited`.
+{"state": "stopped", "variant": "running"} selects `finding.member-down.stopped.running`. A variant without a text of
+its own, such as "exited", gets that of its state.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Checks of database space and of speed."""
+"""Checks of database space and of speed. Each is a pure function, which `diagnose` in `checks/__init__.py` runs.
+
+A member's `size` is that of its db file, `in_use` is the part without free pages, and `quota` is 0 if it reports none.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +12,7 @@ from typing import Final
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
 from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
 
-_RECOVER: Final = "balsadm recover space"
+_RECOVER_SPACE: Final = "balsadm recover space"
 _DAY_S: Final = 86400.0
 _SOON_DAYS: Final = 14
 _HALF_FULL: Final = 0.5
@@ -19,11 +22,12 @@ _SPAN_S_MIN: Final = _DAY_S
 """Growth over a shorter period is no basis for a forecast in days."""
 _SHRUNK: Final = 0.95
 """A file below this share of its previous size was defragmented."""
-_FREE_BYTES_MIN: Final = 100_000_000
-_REVISIONS_MAX: Final = 100_000
+_FRAGMENTED_DB_BYTES_MIN: Final = 100_000_000
+_UNCOMPACTED_REVISIONS_MAX: Final = 100_000
 
 
 def alarm_space(facts: Facts) -> Iterator[Finding]:
+    """Report a NOSPACE alarm. `diagnose` adds the remedy."""
     if "NOSPACE" in facts.alarms.values():
         yield Finding(id="alarm-space", remedy="")
 
@@ -48,7 +52,7 @@ def space_forecast(facts: Facts) -> Iterator[Finding]:
     elif days is None:
         fields["state"] = "nearly-full"
     severity = "error" if is_full else "warning"
-    yield Finding(id="space-forecast", about=member.name, severity=severity, remedy=_RECOVER, facts=fields)
+    yield Finding(id="space-forecast", about=member.name, severity=severity, remedy=_RECOVER_SPACE, facts=fields)
 
 
 def _days_until_full(facts: Facts, member: MemberFacts) -> float | None:
@@ -74,9 +78,9 @@ def fragmented(facts: Facts) -> Iterator[Finding]:
         if not member.in_use:  # not reported, as by etcd before 3.4
             continue
         free = member.size - member.in_use
-        if member.size > _FREE_BYTES_MIN and 2 * free > member.size:
+        if member.size > _FRAGMENTED_DB_BYTES_MIN and 2 * free > member.size:
             share = 100 * free // member.size
-            yield Finding(id="fragmented", about=member.name, remedy=_RECOVER, facts={"share": share})
+            yield Finding(id="fragmented", about=member.name, remedy=_RECOVER_SPACE, facts={"share": share})
 
 
 def no_compaction(facts: Facts) -> Iterator[Finding]:
@@ -87,14 +91,14 @@ def no_compaction(facts: Facts) -> Iterator[Finding]:
         if value is not None:
             compacted.append(int(value))
     revision = max((member.revision for member in facts.responding), default=0)
-    if compacted and max(compacted) <= 0 and revision > _REVISIONS_MAX:
+    if compacted and max(compacted) <= 0 and revision > _UNCOMPACTED_REVISIONS_MAX:
         remedy = "--auto-compaction-mode=periodic --auto-compaction-retention=1h"
         yield Finding(id="no-compaction", remedy=remedy, facts={"revision": revision})
 
 
 # ---- speed
 
-_ELECTION_MS: Final = 1000
+_DEFAULT_ELECTION_TIMEOUT_MS: Final = 1000
 _CHANGES_AN_HOUR_MAX: Final = 3
 _CHANGES_MIN: Final = 8
 """A rolling restart or a single outage causes fewer."""
@@ -107,7 +111,7 @@ def from_sample(check_id: str) -> Callable[[Facts], Iterator[Finding]]:
         if facts.sample is not None:
             from balsad.balsadm.performance.diagnosis import find_causes  # `status` does not need it
 
-            election_s = int(facts.flags.get("election-timeout") or _ELECTION_MS) / 1000
+            election_s = int(facts.flags.get("election-timeout") or _DEFAULT_ELECTION_TIMEOUT_MS) / 1000
             round_trip_s_max = election_s / 10  # as etcd's tuning guide asks
             yield from (finding for finding in find_causes(facts.sample, round_trip_s_max) if finding.id == check_id)
 

@@ -94,6 +94,6 @@ def stale_dirs(facts: Facts) -> Iterator[Finding]:
     if facts.machine is None:
         return
     for aside in facts.machine.old_data_dirs:
-        days = int((facts.now - aside.changed) // _DAY_S)
+        days = int((facts.now - aside.moved_at) // _DAY_S)
         if days >= _STALE_DAYS:
             yield Finding(id="stale-dirs", about=aside.path, remedy=f"rm -r {quote(aside.path)}", facts={"days": days})

@@ -37,7 +37,7 @@ def recover_member(launcher: Launcher, action: RecoverMember) -> None:
         members = next(probes)
         planner = MemberPlanner(context.session, cluster, context.output, action, members)
         if planner.old.status is None and planner.old.member.ID:
-            refuse_expired_certificates(context, cluster.client, [planner.old])
+            refuse_expired_certificates(context, [planner.old])
             report_hidden(context, members)
         plan = planner.plan(journal, upgraded_to(context.session.connection.title, planner.old.name), script_dir)
         if launcher.survey is None:  # otherwise the diagnosis has described the member

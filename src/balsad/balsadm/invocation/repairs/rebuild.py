@@ -141,7 +141,7 @@ class _Services:
     action: Rebuild
 
     def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None:
-        refuse_expired_certificates(self.context, self.cluster.client, members)
+        refuse_expired_certificates(self.context, members)
 
     def salvage(self, host: HostWork) -> tuple[str, bool]:
         return salvage_member(self.context, host, self.journal)

@@ -72,6 +72,7 @@ def _visit(
     name, facts = _recorded_name(session, member), examiner.facts
     settings = session.connection.host_settings(name)
     new_address = new_addresses.get(name)
+    # Rivals are servers that should be members of this cluster, but have a history of their own.
     is_one_of_several_clusters = len(facts.members) == 1 and bool(facts.rivals)
     if new_address:
         settings["ssh"] = new_address if "@" in new_address else ssh_to(new_address)

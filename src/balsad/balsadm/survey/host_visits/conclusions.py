@@ -1,4 +1,8 @@
-"""Adds the results of the visits to the facts. A host can disprove what the members' API has suggested. Pure."""
+"""Adds the results of the visits to the facts, for `cluster_survey.py`. It contacts no host.
+
+A host can disprove what the members' API has suggested. For example, a member is UNREACHABLE if it seems to serve
+behind a firewall. If its host has no process, it is STOPPED, and the cluster no longer counts as healthy.
+"""
 
 from __future__ import annotations
 

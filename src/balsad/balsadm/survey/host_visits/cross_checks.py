@@ -1,6 +1,7 @@
 """Two tests that follow the visits, because one host's evidence is not enough for them.
 
 A firewall shows only from another member's host. A db file that is ahead of its log shows only beside the member's API.
+`all_hosts.py` runs both. A `Visit` is the result for one host, and its `db_index` is the db file's consistent index.
 """
 
 from __future__ import annotations

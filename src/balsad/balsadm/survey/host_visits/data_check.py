@@ -37,7 +37,7 @@ from balsad.balsadm.survey.readings.host import (
     HostEvidence,
 )
 
-# The IDs of etcd's log messages, from `survey/logs/messages.py`.
+# The IDs of etcd's log messages, from `survey/logs/etcd_messages.py`.
 _DAMAGE_MESSAGES: Final = frozenset(
     {"log-lost", "log-broken", "log-missing", "database-broken", "database-missing", "membership-broken"}
 )
@@ -72,7 +72,7 @@ class DataCheck:
                 return replace(evidence, is_running=True)
         if evidence.obstacle is not None:  # the pod's user cannot read the files, which explains any logged error
             return evidence
-        return self._with_logged_error(evidence, message_id)
+        return self._with_logged_damage(evidence, message_id)
 
     def check_running(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
         """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
@@ -109,7 +109,7 @@ class DataCheck:
             return replace(evidence, data=DataState.OUTDATED, reason=self.output.text("evidence.id-file", path=path))
         return evidence
 
-    def _with_logged_error(self, evidence: HostEvidence, message_id: str) -> HostEvidence:
+    def _with_logged_damage(self, evidence: HostEvidence, message_id: str) -> HostEvidence:
         """Believe etcd's own error if the files show no fault. It reads more of them than a survey does."""
         if evidence.data not in (DataState.PRESENT, DataState.UNKNOWN):
             return evidence

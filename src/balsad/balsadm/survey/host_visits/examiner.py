@@ -33,11 +33,10 @@ from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
 from balsad.balsadm.survey.host_visits.installation_search import ONLY_OTHER_MEMBERS, find_installation
+from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate, with_logged_error
 from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
-    is_about_other_certificate,
     is_known_to_be_stopped,
-    with_diagnosis,
 )
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
@@ -62,7 +61,7 @@ _FILES_DELETED: Final = "files-deleted"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Visit:
-    """The result for one host: plain evidence for the table, and the installation for a repair."""
+    """The result for one host: plain evidence for the diagnosis, and the installation for a repair."""
 
     evidence: HostEvidence
     installation: Installation
@@ -156,7 +155,7 @@ class HostExaminer:
         if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         basics = replace(
-            with_diagnosis(_read_settings_and_mounts(installation), diagnosis),
+            with_logged_error(_read_settings_and_mounts(installation), diagnosis),
             is_running=has_live_process(member, installation, diagnosis),
         )
 
@@ -189,7 +188,7 @@ class HostExaminer:
     def _read_log(self, host: MemberHost) -> MemberDiagnosis:
         """Read the member's last error. A client's bad certificate is no fault of the member, and is left out."""
         diagnosis = diagnose_member(host, self.texts)
-        if is_about_other_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
+        if is_about_client_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
             return replace(diagnosis, log_line="", message_id="")
         return diagnosis
 

@@ -30,7 +30,11 @@ ONLY_OTHER_MEMBERS: Final = "data-of-others"
 def find_installation(
     member: MemberFacts, settings: Mapping[str, str], facts: Facts, *, has_new_address: bool
 ) -> Installation:
-    """Look for the member on its host, and elsewhere if that host's address may have changed."""
+    """Look for the member on its host, and elsewhere if that host's address may have changed.
+
+    `settings` say how to reach the host. `has_new_address`: the operator has named it with `--address`.
+    A failure is not raised, but returned as the installation's `problem`.
+    """
     known = KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
     installation = inspect_installation(known, settings)
     if has_new_address and installation.problem is not None and installation.server is None:

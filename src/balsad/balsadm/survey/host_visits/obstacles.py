@@ -1,4 +1,9 @@
-"""Tests a member's disks, files and settings for what keeps it from working. All tests raise Problem."""
+"""Tests a member's disks, files and settings for what keeps it from working, although its data may be intact.
+
+The tests are independent; `examiner.py`, `data_check.py` and `cause_search.py` select them. Each returns the cause with
+a command for the operator (an `Obstacle`), or None if it proves no fault. It raises Problem if it cannot read the host.
+An `Installation` is the member's unit, container or pod: `running` is its process, `next_start` its stored settings.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 Current messages precede past ones. A message is past if the member has started serving since it was last logged, or if
 it was last logged an hour before the end of the log and is neither an exit nor an alarm. Each of the two groups is
 ordered by `_Rank`. Of two messages with the same rank, the more recent comes first.
+
+`balsadm explain` calls `rank_messages`. `member_log.py` needs a single line, and calls the two `find_` functions.
 """
 
 from __future__ import annotations
@@ -39,9 +41,10 @@ _HARMLESS: Final = re.compile(
 """Every orderly shutdown logs the first two. The last is about another member, which was removed."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
-_PROBED: Final = "first record does not look like a TLS handshake"
+_PLAINTEXT_ON_TLS_PORT: Final = "first record does not look like a TLS handshake"
 """balsadm's own test of a port causes this. A peer with the wrong scheme tries several times a second."""
 _PROBES_MAX: Final = 15
+"""Up to this many such lines are taken for balsadm's own."""
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 _WITHOUT_DIGITS: Final = str.maketrans("", "", "0123456789")
 
@@ -204,8 +207,8 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
 
 def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:
     """The most important current message, if it can explain why a running member does not serve."""
-    if sum(_PROBED in line for line in lines) <= _PROBES_MAX:
-        lines = [line for line in lines if _PROBED not in line]
+    if sum(_PLAINTEXT_ON_TLS_PORT in line for line in lines) <= _PROBES_MAX:
+        lines = [line for line in lines if _PLAINTEXT_ON_TLS_PORT not in line]
     ranked = rank_messages("\n".join(lines))
     if not ranked:
         return None

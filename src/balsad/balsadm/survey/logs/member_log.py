@@ -1,4 +1,9 @@
-"""Why a member does not come back: the state of its supervisor, and the line of its log that names the cause."""
+"""Why a member does not come back: the state of its supervisor, and the line of its log that names the cause.
+
+The supervisor is what starts the member, such as systemd or the kubelet. `log_ranking.py` selects the line.
+A visit to a failed member's host calls `diagnose_member`, and the command later prints all results with
+`say_diagnoses`. An operation that has waited for a member in vain does both with `report_member`.
+"""
 
 from __future__ import annotations
 

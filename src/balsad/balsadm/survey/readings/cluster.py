@@ -60,6 +60,7 @@ class MemberFacts:
     """Whether it was removed from the cluster and is listed again."""
     host: HostEvidence = field(default_factory=HostEvidence)
     stranger: Stranger | None = None
+    """The server of another cluster that runs in its place, if it has never joined."""
     crashes: int = 0
     """How often it was restarted, if it is in a crash loop."""
     crash_log: str = ""
@@ -171,6 +172,7 @@ class BackupFacts:
 
     taken: float
     state: str
+    """It is "proven" once the snapshot has passed its restore test."""
     revision: int = 0
     member: str = ""
     size: int = 0
@@ -187,7 +189,7 @@ class OldDataDir:
     """Data that was moved aside."""
 
     path: str
-    changed: float
+    moved_at: float
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -255,6 +257,7 @@ class Facts:
     rivals: tuple[Rival, ...] = ()
     """Running servers with a history of their own, as after --force-new-cluster."""
     copies: tuple[DataCopy, ...] = ()
+    """The places with this cluster's data: members, backups, snapshots and old data directories."""
     discarded_writes: Mapping[str, int] = field(default_factory=dict)
     """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False

@@ -1,0 +1,55 @@
+"""Interprets the last error in the log of a member that does not serve. `examiner.py` calls it; it contacts no host.
+
+A `MemberDiagnosis` has that line, and the ID of the known message in it. etcd logs the same TLS errors for clients as
+for peers, and only the rest of the line tells them apart. A rejected client is no fault of the member:
+
+    rejected connection on client endpoint: ... certificate has expired                 a client
+    rejected connection on peer endpoint: ... certificate is valid for A, not B         a member, if B is one's host
+    prober detected unhealthy status: ... certificate has expired                       a member
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
+from balsad.balsadm.survey.readings.host import HostEvidence
+
+# The IDs of etcd's log messages, from `survey/logs/etcd_messages.py`.
+_SETTINGS_MESSAGES: Final = frozenset(
+    {"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
+)
+"""Exits that replacing the member's data would not prevent."""
+_CERTIFICATE_MESSAGES: Final = frozenset({"certificate-expired", "certificate-names"})
+_REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
+"""Finds HOST in Go's errors `certificate is valid for A, not HOST` and `cannot validate certificate for HOST`."""
+
+
+def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> HostEvidence:
+    """Add whether the error points to certificates and, if it was fatal, whether to settings rather than data."""
+    has_peer_of_unknown_ca = diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line
+    evidence = replace(
+        evidence,
+        log_command=diagnosis.log_command,
+        logs_rejection=has_peer_of_unknown_ca,
+        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES,
+    )
+    if not diagnosis.is_fatal:
+        return evidence
+    return replace(
+        evidence,
+        has_failed=True,
+        has_failed_on_settings=diagnosis.message_id in _SETTINGS_MESSAGES,
+        reason=diagnosis.log_line or diagnosis.state,  # a killed process logs nothing
+    )
+
+
+def is_about_client_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset[str]) -> bool:
+    """Whether the logged certificate error concerns a client, such as balsadm itself, and not a member."""
+    if diagnosis.message_id not in _CERTIFICATE_MESSAGES or diagnosis.is_fatal:
+        return False
+    if name := _REQUIRED_NAME.search(diagnosis.log_line):
+        return name[1] not in peer_hosts
+    return "on client endpoint" in diagnosis.log_line
