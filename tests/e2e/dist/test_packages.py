@@ -52,7 +52,7 @@ rm /calls
 {install} /packages/new.{kind} >&2
 echo "upgrade: $(sort -u /calls | tr '\\n' ';')"
 echo "settings: $(cat /etc/default/etcd)"
-echo "version: $(etcdctl version | head -1)"
+echo "version: $(/usr/bin/etcdctl version | head -1)"
 rm /calls
 {remove} >&2
 echo "removal: $(tr '\\n' ';' < /calls)"
