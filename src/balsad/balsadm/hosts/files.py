@@ -79,6 +79,11 @@ def read_error(machine: Machine, path: str, block_bytes: int, first: int, count:
     return lines[0].removeprefix("dd: ") if lines else None
 
 
+def is_log_readable(machine: Machine, wal_dir: str) -> bool:
+    """Whether a WAL has segments, and the host can read all their bytes. Their content is not checked."""
+    return bool(machine.run(_SCRIPT.call("is_log_readable", wal_dir)))
+
+
 def denied_data_path(machine: Machine, data_dir: str, wal_dir: str) -> str | None:
     """Find a file or directory whose permissions keep balsadm from reading a member's db file or WAL."""
     return machine.run(_SCRIPT.call("denied_data_path", data_dir, wal_dir)) or None

@@ -29,6 +29,14 @@ read_error() {
     esac
 }
 
+# WAL-DIR. Prints `yes` if it has segments, and all of them can be read to their end.
+is_log_readable() {
+    for path in "$1"/*.wal; do
+        if [ ! -f "$path" ] || ! cat "$path" > /dev/null 2>&1; then return; fi
+    done
+    echo yes
+}
+
 # DATA-DIR WAL-DIR
 denied_data_path() {
     for path in "$1/member" "$1/member/snap" "$1/member/snap/db" "$2" "$2"/*.wal; do

@@ -4,6 +4,7 @@ The member may be running or stopped. Nothing is changed. If the files cannot be
 
     invalid content, or a disk error    etcd cannot use them either: the position has a `reason` or a `db_reason`
     a missing permission                they may be intact, so no repair may give them up: raises PermissionMissing
+    the transfer fails, as without tar  they may be intact too: raises HostFailed
     a running pod uses them             the position is what its API reports, or FilesInUse is raised
 
 The db file is read in place, a few pages of it. The log is copied here, and local_positions.py combines the two.
@@ -12,6 +13,7 @@ The db file is read in place, a few pages of it. The log is copied here, and loc
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
 from collections.abc import Sequence
 from contextlib import nullcontext
@@ -24,7 +26,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.evidence import PermissionMissing
-from balsad.balsadm.hosts.files import denied_data_path
+from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of, on_all
@@ -147,7 +149,10 @@ def _with_log(host: MemberHost, db: DbState, directory: str, *, is_untrusted: bo
             else:
                 HostWork(host, "").fetch("wal", copy)
         except HostFailed as problem:
-            return replace(db.position(host.name), reason=str(problem.facts["reason"]))
+            if is_untrusted or not is_log_readable(machine_of(host), _wal_dir(host)):
+                return replace(db.position(host.name), reason=str(problem.facts["reason"]))
+            shutil.rmtree(copy)
+            HostWork(host, "").fetch("wal", copy)  # a running member may have purged a segment during the first attempt
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=None)
         position = read_local_log(real_env().disk, host.name, copy, db)
     reason = position.reason.replace(copy, _wal_dir(host))
