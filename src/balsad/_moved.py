@@ -371,7 +371,8 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
             )
         },
         "survey.member_files.positions": {
-            **{name: f"survey.member_files.histories:{name}" for name in ("has_same_history", "covers_every_quorum")},
+            "has_same_history": "survey.member_files.histories:may_share_history",
+            "covers_every_quorum": "survey.member_files.histories:covers_every_quorum",
             "REVISIONS_AHEAD": "survey.copies.model:REVISIONS_AHEAD",
         },
         "operations.membership.installation": {

@@ -26,7 +26,7 @@ STATES = {
     "off": (Health.DOWN, HostEvidence(access=HostAccess.UNREACHABLE, host="host")),
     "blank": (Health.STOPPED, HostEvidence(access=HostAccess.BLANK, host="host")),
     "denied": (Health.STOPPED, HostEvidence(access=HostAccess.DENIED, host="host", command="ssh host true")),
-    "moved": (Health.DOWN, replace(EXAMINED, data=DataState.PRESENT, addresses=("10.1.0.9",))),
+    "moved": (Health.DOWN, replace(EXAMINED, data=DataState.PRESENT, addresses_after_move=("10.1.0.9",))),
 }
 OTHER_STATES = {
     "refused": (Health.STOPPED, replace(STATES["denied"][1], is_refused=True)),

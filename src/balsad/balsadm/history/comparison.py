@@ -99,10 +99,6 @@ class Side:
     """Its own keys of the v2 API, without those that have a TTL. Only `with_v2` compares them."""
 
     @property
-    def is_continued(self) -> bool:
-        return self.may_be_earlier_state
-
-    @property
     def own_count(self) -> int:
         """The number of its own keys in both APIs."""
         return len(self.own) + len(self.own_v2)

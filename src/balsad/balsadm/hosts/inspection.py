@@ -148,7 +148,7 @@ class _Inspection:
         try:
             self._select_servers()
             if self.result.installer.owns_files:
-                return replace(self.result, service=self.survey.distribution_service)
+                return replace(self.result, distribution_service=self.survey.distribution_service)
             self._refuse_other_local_etcd()
             self._refuse_obstacle(self.result.next_start)
             self.result = replace(self.result, host=confirm_directories(self.result))

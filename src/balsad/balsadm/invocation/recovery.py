@@ -215,7 +215,7 @@ class Recovery:
                 self._operate(report, situation, action)
 
     def _keep_current(self, report: Report) -> None:
-        declined = [copy for copy in report.facts.copies if copy.is_missed]
+        declined = [copy for copy in report.facts.copies if copy.needs_decision]
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
@@ -268,7 +268,7 @@ class Recovery:
         found = {
             name: visit.installation.host.ssh
             for name, visit in report.visits.items()
-            if visit.evidence.addresses or (name in self.answers.addresses and name not in self.answers.gone)
+            if visit.evidence.addresses_after_move or (name in self.answers.addresses and name not in self.answers.gone)
         }
         self.session.reconnect(replace(connection, ssh_by_member={**connection.ssh_by_member, **found}))
         self.session.add_endpoints([rival.endpoint for rival in report.facts.rivals])

@@ -34,7 +34,7 @@ def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit])
     """Keep the cluster's data instead of each copy that the survey has reported."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    _record(search, [copy for copy in facts.copies if copy.is_missed or copy.is_settled])
+    _record(search, [copy for copy in facts.copies if copy.needs_decision or copy.is_settled])
 
 
 def settle_merged(sources: Sources, db_path: str, keys: KeySet) -> None:

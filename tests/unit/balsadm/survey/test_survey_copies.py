@@ -123,15 +123,15 @@ def test_a_file_is_related_by_its_keys(name):
 def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_histories():
     directory, theirs = file(2, CopyKind.DIRECTORY), shared().create("/jobs/", 1)
 
-    assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).is_missed
-    assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).is_missed
+    assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).needs_decision
+    assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).needs_decision
 
 
 def test_a_snapshot_whose_lookup_has_failed_is_missed_only_if_a_key_proves_two_histories():
     failed, theirs = replace(PAST, has_failed_lookup=True), shared().create("/jobs/", 1)
 
-    assert not related(file(2), theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED, failed).is_missed
-    assert related(file(2), theirs, shared().create("/new/", 9), ESTABLISHED, failed).is_missed
+    assert not related(file(2), theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED, failed).needs_decision
+    assert related(file(2), theirs, shared().create("/new/", 9), ESTABLISHED, failed).needs_decision
 
 
 def test_v2_keys_are_missed_after_a_restore_but_not_after_their_deletion_for_an_upgrade():
@@ -147,8 +147,8 @@ def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():
     theirs = shared().create("/jobs/", 1)
     ours = theirs.fork().write({b"/jobs/0": None})
 
-    assert related(file(2), theirs, ours).is_missed
-    assert not related(file(2), theirs, ours, screening=replace(PAST, is_last_write_kept=True)).is_missed
+    assert related(file(2), theirs, ours).needs_decision
+    assert not related(file(2), theirs, ours, screening=replace(PAST, is_last_write_kept=True)).needs_decision
 
 
 @pytest.mark.parametrize(

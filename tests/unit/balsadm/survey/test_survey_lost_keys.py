@@ -82,7 +82,7 @@ def test_the_newest_key_of_a_snapshot_returns_if_the_member_has_deleted_it():
 def test_keys_that_two_histories_have_rewritten_are_named_although_they_are_no_witness():
     kept = corrected(replace(CLUSTER, samples=Match.DIFFERENT), shared().beat(40), shared().beat(1))
 
-    assert (kept.losses[0].is_continued, kept.losses[0].conflicts.count) == (True, 1)
+    assert (kept.losses[0].may_be_earlier_state, kept.losses[0].conflicts.count) == (True, 1)
 
 
 def test_a_garbled_value_of_a_corrupt_member_is_no_write():

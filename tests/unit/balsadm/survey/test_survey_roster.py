@@ -59,4 +59,4 @@ def test_an_unreadable_rebuild_record_causes_a_tie_only_if_it_could_decide(
 
     roster = take_roster(session, Mock())
 
-    assert (roster.membership.cluster_id, roster.rival_id) == (selected, tied)
+    assert (roster.membership.cluster_id, roster.tied_id) == (selected, tied)

@@ -51,7 +51,7 @@ def data_elsewhere(facts: Facts) -> Iterator[Finding]:
     if not facts.has_quorum or facts.rivals:  # `no-leader` or `cluster-mismatch` advises on the copies
         return
     current = next((copy for copy in facts.copies if copy.relation is Relation.CURRENT), None)
-    missed = ranked(copy for copy in facts.copies if copy.is_missed and copy.kind is not CopyKind.MEMBER)
+    missed = ranked(copy for copy in facts.copies if copy.needs_decision and copy.kind is not CopyKind.MEMBER)
     if current is None or not missed:
         return
     best = missed[0]
@@ -77,7 +77,7 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
         return {}
     theirs = copy.comparison.theirs  # the copy's side
     # If the cluster may be a later state of the copy, these keys were lost or were deleted on purpose.
-    state = "absent" if theirs.is_continued else "keys"
+    state = "absent" if theirs.may_be_earlier_state else "keys"
     return {"state": state, "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
 
 

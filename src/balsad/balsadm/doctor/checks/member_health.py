@@ -90,8 +90,8 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
     host = member.host
     if host.obstacle is not None:  # such as a full disk or a taken port
         return {"id": host.obstacle.id, **host.obstacle.facts}
-    if host.addresses:
-        return {"id": "address-lost", "addresses": ", ".join(host.addresses)}
+    if host.addresses_after_move:
+        return {"id": "address-lost", "addresses": ", ".join(host.addresses_after_move)}
     if host.other_data_dir:
         return {"id": "data-elsewhere", "other": host.other_data_dir}
     if host.wrong_keys is not None and not host.is_running:  # a repair has stopped it after a failed verification

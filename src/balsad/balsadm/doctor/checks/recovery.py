@@ -64,11 +64,11 @@ def data_lost(facts: Facts) -> Iterable[Finding]:
 def _are_backups_cleared(facts: Facts) -> bool:
     """Whether the backups have nothing to recover: their keys were compared, or the operator has given them up.
 
-    `facts.copies` are the places with stored data. One `is_missed` if it may have writes that the cluster lacks.
+    `facts.copies` are the places with stored data. One `needs_decision` if it may have writes that the cluster lacks.
     """
     backups = [copy for copy in facts.copies if copy.kind is CopyKind.BACKUP]
     is_declined_or_compared = any(copy.is_settled or copy.comparison is not None for copy in backups)
-    return is_declined_or_compared and not any(copy.is_missed for copy in backups)
+    return is_declined_or_compared and not any(copy.needs_decision for copy in backups)
 
 
 def from_backup_target(finding_id: str) -> Callable[[Facts], Iterable[Finding]]:

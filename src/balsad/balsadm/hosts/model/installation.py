@@ -27,7 +27,7 @@ class Installation:
     next_start: EtcdServer | None = None
     """What its unit, manifest or container would start."""
     installer: Installer = Installer.NONE
-    service: DistributionService | None = None
+    distribution_service: DistributionService | None = None
     """The unit of an installer that owns its files, if the host has shown it."""
     problem: Problem | None = None
     """Why balsadm must not stop, start or change this member."""
@@ -68,7 +68,7 @@ class Installation:
     def refuse_owned(self, task: Task, names: ClusterNames | None = None) -> None:
         """Raises Problem, with the distribution's own procedure, on k3s, RKE2, k0s and Talos."""
         names = replace(names or ClusterNames(), peer_url=next(iter(self.host.peer_urls), ""))
-        refuse_owned(self.installer, self.name, task, hostname_of(names.peer_url), names, self.service)
+        refuse_owned(self.installer, self.name, task, hostname_of(names.peer_url), names, self.distribution_service)
 
     def require_control(self, task: Task, names: ClusterNames | None = None) -> MemberHost:
         """The host, if balsadm may stop, start and change the member. Raises Problem."""
@@ -80,9 +80,11 @@ class Installation:
 
     def host_with_data(self) -> MemberHost:
         """The host with its data dir, for reading; balsadm need not be able to restart the member. Raises Problem."""
-        if self.service is not None:
-            data_dir = self.host.data_dir or self.service.data_dir
-            return replace(self.host, data_dir=data_dir, service=f"{self.service.unit}.service", is_certain=True)
+        if self.distribution_service is not None:
+            data_dir = self.host.data_dir or self.distribution_service.data_dir
+            return replace(
+                self.host, data_dir=data_dir, service=f"{self.distribution_service.unit}.service", is_certain=True
+            )
         if self.host.data_dir:
             return self.host
         if self.installer in DATA_DIRS:

@@ -127,7 +127,7 @@ def _make_planner(
         request=request,
         snapshot=snapshot,
         access=file_access(context),
-        services=_Services(context, cluster, journal, action),
+        services=_Services(context, journal, action),
     )
 
 
@@ -136,7 +136,6 @@ class _Services:
     """Implements the planner's `CommandServices`."""
 
     context: Context
-    cluster: ClusterClient
     journal: Journal
     action: Rebuild
 

@@ -84,7 +84,7 @@ def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberSta
     with output.muted():
         facts = take_survey(PlainSources(session, output), Depth.ALL_HOSTS).facts
     for copy in facts.copies:
-        if copy.is_missed and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
+        if copy.needs_decision and (copy.name == member.name or copy.peer_url in member.member.peerURLs):
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
     recorded = (known for record in session.recorded for known in record.members if known.client_urls)
     if name := next((known.name for known in recorded if known.id == f"{member.member.ID:x}"), ""):

@@ -75,7 +75,7 @@ def _first_server(managed: Sequence[Installation], survivor: str | None) -> Inst
 
 def _read_log_end(member: Installation) -> _LogEnd | Unknown | None:
     """Read where a member's log ends; None if its files are missing or damaged."""
-    if member.service is None:
+    if member.distribution_service is None:
         return Unknown("the host has not shown the distribution's unit")
     try:
         (position,) = read_positions([member.host_with_data()])

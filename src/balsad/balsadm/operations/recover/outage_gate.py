@@ -84,7 +84,7 @@ def _majority_responds(cluster: ClusterClient) -> bool:
     responses = cluster.memberships(cluster.client.endpoints)
     listed = [member for response in responses for member in response.members]
     responses += cluster.memberships(unasked_urls(cluster, listed))
-    responding_ids = {response.told_by for response in responses}
+    responding_ids = {response.responder_id for response in responses}
     for response in responses:
         voter_ids = {member.id for member in response.members if not member.is_learner}
         if len(voter_ids & responding_ids) >= quorum_of(len(voter_ids)):

@@ -175,8 +175,8 @@ class RebuildPlanner:
     def _refuse_two_clusters(self) -> None:
         """Leave the choice to the operator if the members belong to two clusters, with equal evidence for each."""
         old_cluster = self.found.membership
-        if rival_id := self.found.roster.rival_id:
-            facts = {"found": old_cluster.cluster_id, "other": rival_id, "known": ", ".join(old_cluster.names)}
+        if tied_id := self.found.roster.tied_id:
+            facts = {"found": old_cluster.cluster_id, "other": tied_id, "known": ", ".join(old_cluster.names)}
             retry = self.output.retry_command
             commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in old_cluster.names]
             raise Problem("two-clusters", code=REFUSED, **facts).suggest(*commands)

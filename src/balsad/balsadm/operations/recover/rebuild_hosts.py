@@ -209,4 +209,4 @@ class HostFinder:
 
 def _name_of_responder(response: Membership, members: Sequence[KnownMember]) -> str | None:
     """Return the name of the member that has sent this member list; None if it is not among `members`."""
-    return next((member.name for member in members if member.id == response.told_by), None)
+    return next((member.name for member in members if member.id == response.responder_id), None)

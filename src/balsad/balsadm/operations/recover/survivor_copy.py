@@ -16,7 +16,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.operations.recover.survivors import COPY
-from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy, read_positions
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 
@@ -32,7 +32,7 @@ def is_db_current(plan: ClusterPlan, journal: Journal) -> bool:
     if not log.has_log or log.end != copy.end:
         return False  # the member has run since the copy, or its log can no longer rule that out
     # Equal ends do not prove equal data: the log or the db file may have been replaced.
-    return has_same_history(copy, log) and log.db_revision <= copy.revision
+    return may_share_history(copy, log) and log.db_revision <= copy.revision
 
 
 def newer_logs(

@@ -20,7 +20,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.machine import FilesInUse
-from balsad.balsadm.survey.member_files.histories import has_same_history, newest_log
+from balsad.balsadm.survey.member_files.histories import may_share_history, newest_log
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.server.env import Disk
 from balsad.server.raft.messages import HardState
@@ -60,7 +60,7 @@ def choose_survivor(survivors: Sequence[Survivor], wanted: str = "", cluster_id:
     newest = newest_log(readable, cluster_id)
     for survivor in readable:
         # A member that has restarted empty keeps the cluster ID, and its log may be the longer one.
-        if survivor.cluster_id == newest.cluster_id and not has_same_history(newest, survivor):
+        if survivor.cluster_id == newest.cluster_id and not may_share_history(newest, survivor):
             facts = {"member": newest.name, "log": f"{newest.term}:{newest.index}"}
             facts |= {"other": survivor.name, "other_log": f"{survivor.term}:{survivor.index}"}
             raise Problem("two-histories", code=REFUSED, **facts)

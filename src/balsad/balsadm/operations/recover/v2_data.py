@@ -27,7 +27,7 @@ from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.balsadm.operations.recover.db_metadata import known_series
-from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 
@@ -120,4 +120,4 @@ def _is_covered(position: DataPosition, log: DataPosition) -> bool:
     """Whether a member's v2 keys need no comparison with those of the kept `log`."""
     if not position.has_log:
         return True  # the plan already says that its writes are unknown
-    return position.end <= log.end and has_same_history(log, position)
+    return position.end <= log.end and may_share_history(log, position)

@@ -161,7 +161,7 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
     """Whether it is a data directory that may have writes which the cluster lacks, or is from before the restore."""
     if copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
         return False
-    return copy.is_missed or screen.predates(copy, current.data)
+    return copy.needs_decision or screen.predates(copy, current.data)
 
 
 # ---- a second entry point, for `doctor` after it has compared the members' hashes

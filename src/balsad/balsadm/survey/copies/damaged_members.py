@@ -10,7 +10,7 @@ from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.sources import needs_new_cluster
 
@@ -41,4 +41,4 @@ def _could_be_best_source(search: CopySearch, read: ReadCopy, newest: DataPositi
 def _is_behind(position: DataPosition, newest: DataPosition) -> bool:
     """Whether two intact logs show that the newest has everything."""
     are_logs_usable = newest.has_log and position.has_log and not position.is_log_truncated
-    return are_logs_usable and position.end <= newest.end and has_same_history(position, newest)
+    return are_logs_usable and position.end <= newest.end and may_share_history(position, newest)

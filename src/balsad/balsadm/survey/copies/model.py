@@ -128,7 +128,7 @@ class DataCopy(_Content):
     """Whether it is a file whose last write is over a week old."""
 
     @property
-    def is_missed(self) -> bool:
+    def needs_decision(self) -> bool:
         """Whether it has, or may have, writes that the cluster lacks, and the operator has yet to decide on them."""
         harmless = (Relation.CURRENT, Relation.UNSUSPECTED, Relation.CONTAINED, Relation.FOREIGN)
         return self.relation not in harmless and not self.is_settled

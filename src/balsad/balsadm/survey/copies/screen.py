@@ -20,7 +20,7 @@ from typing import Final
 
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
-from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, have_one_revision_count
+from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, revisions_fit_indexes
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
@@ -114,7 +114,7 @@ def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None
         return Sign.AHEAD
     if screening.sampled.match is Match.DIFFERENT or screening.has_lost_log_entry:
         return Sign.OTHER_WRITE
-    return None if have_one_revision_count(position, later) else Sign.REVISION_JUMP
+    return None if revisions_fit_indexes(position, later) else Sign.REVISION_JUMP
 
 
 def _is_ahead(position: DataPosition, later: DataPosition) -> bool:

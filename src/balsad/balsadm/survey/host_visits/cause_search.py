@@ -45,7 +45,7 @@ class CauseSearch:
             return evidence
         if obstacle := self._full_disk():
             return replace(evidence, obstacle=obstacle)
-        if self.installation.service is not None:  # a distribution writes the settings at each start
+        if self.installation.distribution_service is not None:  # a distribution writes the settings at each start
             return evidence
         # With a quorum, a member without a WAL is simply replaced.
         if evidence.lacks_log and not self.has_quorum and (obstacle := obstacles.log_elsewhere(host)):
@@ -68,7 +68,7 @@ class CauseSearch:
         has_listed_address = any(hostname_of(url) in addresses for url in self.member.peer_urls)
         if has_listed_address:
             return replace(self.evidence, obstacle=listeners.other_settings(self.member, self.installation))
-        return replace(self.evidence, addresses=addresses)
+        return replace(self.evidence, addresses_after_move=addresses)
 
     def _obstacle_to_start(self) -> Obstacle | None:
         installation = self.installation

@@ -98,7 +98,7 @@ class HostExaminer:
         return frozenset(url for member in self.facts.members for url in member.peer_urls)
 
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
-        if installation.service is not None:  # a distribution such as k3s runs etcd from its own unit
+        if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
         elif installation.installer.owns_files:  # a distribution without a unit that could be examined
             return _unmanaged(installation)

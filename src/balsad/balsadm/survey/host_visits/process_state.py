@@ -36,4 +36,4 @@ def has_live_process(member: MemberFacts, installation: Installation, diagnosis:
 
 def _is_run_by_distribution(installation: Installation) -> bool:
     """Whether the unit is that of a distribution such as k3s. It can be active without etcd, so it proves nothing."""
-    return installation.service is not None
+    return installation.distribution_service is not None

@@ -89,12 +89,12 @@ def _contradicts_committed_entries(older: DataPosition, newer: DataPosition) -> 
     return is_in_both_logs and newer.term_at(committed) != older.term_at(committed)
 
 
-def has_same_history(first: DataPosition, second: DataPosition) -> bool:
+def may_share_history(first: DataPosition, second: DataPosition) -> bool:
     """Whether nothing in two logs contradicts a common history."""
     return compare_logs(first, second) is not Match.DIFFERENT
 
 
-def have_one_revision_count(first: DataPosition, second: DataPosition) -> bool:
+def revisions_fit_indexes(first: DataPosition, second: DataPosition) -> bool:
     """Whether the revisions of two db files fit their indexes. In one history, each revision needs an entry."""
     if not (first.has_db and second.has_db):
         return True
@@ -112,7 +112,7 @@ def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition])
     for log in positions:
         # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
         has_restarted_empty = log.term <= 1 and log.term != newest.term
-        if log.has_log and not has_restarted_empty and has_same_history(newest, log):
+        if log.has_log and not has_restarted_empty and may_share_history(newest, log):
             unexamined.discard(f"{log.member_id:x}")
     return len(unexamined) < quorum_of(len(newest.voters))
 

@@ -46,7 +46,7 @@ class Roster:
     # ---- other clusters at the same addresses
     strays: Sequence[KnownMember] = ()
     """Unlisted servers with data of another cluster or history. A rebuild must stop them too."""
-    rival_id: str = ""
+    tied_id: str = ""
     """The ID of a cluster that the operator may equally well mean, or empty. A rebuild then needs `--from`."""
 
     # ---- what the list may lack; all empty if a quorum has supplied it
@@ -114,12 +114,12 @@ def _from_newest_list(session: ClusterSession, evidence: RosterEvidence, gone: C
 def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
     """Combine these members with the other clusters and the unread hosts in the evidence."""
     members = tuple(sorted(membership.members, key=lambda member: member.name))
-    rival_id = tied_cluster_id(evidence, membership)
+    tied_id = tied_cluster_id(evidence, membership)
     return Roster(
         membership=replace(membership, members=members),
         responses=evidence.responses,
-        strays=find_strays(evidence, membership, rival_id),
+        strays=find_strays(evidence, membership, tied_id),
         unreadable=list(evidence.unreadable.items()),
-        rival_id=rival_id,
+        tied_id=tied_id,
         in_use=[data.host for data in evidence.data if data.is_silent_pod],
     )

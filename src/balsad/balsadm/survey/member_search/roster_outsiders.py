@@ -11,7 +11,7 @@ A rebuild must stop these *strays* too. `roster.py` calls `find_strays` after it
 from __future__ import annotations
 
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
-from balsad.balsadm.survey.member_files.histories import has_same_history
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_search.roster_evidence import FoundData, RosterEvidence, only_named
 
 
@@ -42,4 +42,4 @@ def _has_conflicting_log(evidence: RosterEvidence, data: FoundData, our_cluster_
     our_logs = [ours.position for ours in evidence.intact_data(our_cluster_id)]
     if data.position not in our_logs:
         return False
-    return not all(has_same_history(data.position, log) for log in our_logs)
+    return not all(may_share_history(data.position, log) for log in our_logs)

@@ -357,7 +357,7 @@ class Facts:
     @property
     def has_missed_copies(self) -> bool:
         """Whether a copy has, or may have, writes that the cluster lacks."""
-        return any(copy.is_missed for copy in self.copies)
+        return any(copy.needs_decision for copy in self.copies)
 
     def copy_named(self, name: str) -> DataCopy | None:
         return next((copy for copy in self.copies if copy.name == name), None)

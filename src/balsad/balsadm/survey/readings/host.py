@@ -103,7 +103,7 @@ class HostEvidence:
     installed_name: str = ""
     """The name in its settings. The member list has it only once the member has joined."""
     peer_listen_urls: tuple[str, ...] = ()
-    addresses: tuple[str, ...] = ()
+    addresses_after_move: tuple[str, ...] = ()
     """The host's addresses, only if it no longer has the one at which the member listens."""
     forces_new_cluster: bool = False
     """Whether its next start would remove all other members."""

@@ -39,7 +39,7 @@ def competing_copies(case: Case) -> list[DataCopy]:
 
 
 def _competes(case: Case, copy: DataCopy) -> bool:
-    if not copy.is_missed:
+    if not copy.needs_decision:
         return False  # the cluster has all its writes, or it is declined, outdated or another cluster's
     if case.can_serve:
         return True

@@ -92,7 +92,7 @@ def condition_of(member: MemberFacts, facts: Facts, answers: Answers) -> Conditi
         return Condition.UNSTARTED  # whatever else keeps it from joining
     if host.obstacle is not None:
         return Condition.BLOCKED
-    if host.addresses or has_new_address(member, answers):
+    if host.addresses_after_move or has_new_address(member, answers):
         return Condition.MOVED
     if _runs_with_wrong_data(member, facts):
         return Condition.WITHOUT_DATA

@@ -57,8 +57,8 @@ def _proposed_address(case: Case, member: MemberFacts) -> str:
     """Return the operator's answer, else the host's only address, else a placeholder."""
     if member.name in case.answers.addresses:
         return case.answers.addresses[member.name]
-    if len(member.host.addresses) == 1:
-        return member.host.addresses[0]
+    if len(member.host.addresses_after_move) == 1:
+        return member.host.addresses_after_move[0]
     return ADDRESS
 
 

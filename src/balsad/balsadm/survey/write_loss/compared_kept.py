@@ -102,7 +102,7 @@ def _without_revisions(loss: Loss | None) -> Loss | None:
 
 def _looks_like_earlier_state(position: DataPosition, compared: KeyLoss) -> bool:
     """Whether later writes to the kept data can explain each difference from the member as it is now."""
-    return compared.is_continued and _is_unchanged_since(compared, position)
+    return compared.may_be_earlier_state and _is_unchanged_since(compared, position)
 
 
 def _is_unchanged_since(compared: KeyLoss, position: DataPosition) -> bool:

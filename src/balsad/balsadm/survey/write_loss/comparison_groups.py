@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.survey.member_files.histories import Match, compare_logs, have_one_revision_count
+from balsad.balsadm.survey.member_files.histories import Match, compare_logs, revisions_fit_indexes
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_keys import predicts_lost_keys
@@ -75,4 +75,4 @@ def _have_one_history(position: DataPosition, later: DataPosition) -> bool:
     """Whether the logs of two members agree, and their revisions fit those logs."""
     if position.is_reported and later.is_reported:  # running pods, which only report a status through the API
         return (position.cluster_id, position.term) == (later.cluster_id, later.term)
-    return compare_logs(position, later) is Match.SAME and have_one_revision_count(position, later)
+    return compare_logs(position, later) is Match.SAME and revisions_fit_indexes(position, later)

@@ -16,8 +16,8 @@ from dataclasses import dataclass, field
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
-    has_same_history,
-    have_one_revision_count,
+    may_share_history,
+    revisions_fit_indexes,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest
@@ -64,7 +64,7 @@ class KeptLog(Kept):
             return False  # files in use yield no samples
         if position.name in self.confirmed:
             # A member can have the source's log and yet more keys. Its revision is then too high for its index.
-            return not have_one_revision_count(position, self.source)
+            return not revisions_fit_indexes(position, self.source)
         return True
 
     def _are_files_in_use(self, position: DataPosition) -> bool:
@@ -81,7 +81,7 @@ class KeptLog(Kept):
         return True
 
     def history(self, position: DataPosition) -> Match:
-        if position.has_log and not has_same_history(self.source, position):
+        if position.has_log and not may_share_history(self.source, position):
             return Match.DIFFERENT
         return self.samples.get(position.name, Match.SAME)
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
-    has_same_history,
+    may_share_history,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, write_mark
@@ -74,7 +74,7 @@ class KeptSnapshot(Kept):
         """Combine a member's own verdict with those of the members whose logs agree with its log."""
         verdicts = {own}
         for other, verdict in self.verdicts:
-            if other.has_log and has_same_history(other, position):
+            if other.has_log and may_share_history(other, position):
                 verdicts.add(verdict)
         if Match.SAME in verdicts:
             return Match.SAME

@@ -56,7 +56,7 @@ def describe_loss(
         conflicts=_list_keys(()),
         deleted=_list_keys(()),
         is_other_history=False,
-        is_continued=theirs.may_be_earlier_state,
+        may_be_earlier_state=theirs.may_be_earlier_state,
         can_be_merged=shares_history and has_own_key_without_lease,
     )
     match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):

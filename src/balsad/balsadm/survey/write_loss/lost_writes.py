@@ -6,10 +6,11 @@ and refuses if that goes `beyond` the first: for example, if revisions 101 to 12
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, field
 from enum import StrEnum
 from typing import Any
 
+from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
 
 
@@ -112,15 +113,15 @@ class KeyLoss:
     """The keys that it has deleted, and that return."""
     is_other_history: bool
     """Whether the keys prove that the member is neither an earlier nor a later state of the kept data."""
-    is_continued: bool
-    """Whether the member may be just an earlier state of the kept data. Journals store this name."""
+    may_be_earlier_state: bool = field(metadata={STORED_AS: "is_continued"})
+    """Whether the member may be just an earlier state of the kept data."""
     can_be_merged: bool
     """Whether it shares some history with the kept data, and has own keys without a lease."""
 
     @property
     def may_be_deleted(self) -> bool:
         """Whether its own keys are either lost, or were deleted later."""
-        return self.is_continued and self.own.count > 0
+        return self.may_be_earlier_state and self.own.count > 0
 
     def as_result(self) -> dict[str, Any]:
         lists = {"own": asdict(self.own), "conflicts": asdict(self.conflicts), "deleted": asdict(self.deleted)}
