@@ -11,7 +11,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.doctor.checks import with_way_out_first
 from balsad.balsadm.survey.api_facts import find_open_repair
 from balsad.balsadm.survey.copies.model import CopyKind, Relation
-from balsad.balsadm.survey.readings.cluster import Unread
+from balsad.balsadm.survey.readings.cluster import KeyHash, Unread
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import SituationId
@@ -135,3 +135,12 @@ def test_a_start_allows_for_an_unreadable_log_being_the_shortest_or_the_longest(
             facts = with_host(facts, member, replace(member.host, log_index=None, unread_files=TIMED_OUT))
 
     assert situations(facts)[0].action.members == started
+
+
+def test_hashes_from_another_compaction_do_not_shrink_the_majority():
+    readings = {"m1": (1, 10), "m2": (1, 10), "m3": (2, 10), "m4": (3, 20), "m5": (3, 20)}
+    hashes = [KeyHash(member=name, revision=100, hash=value, compacted=at) for name, (value, at) in readings.items()]
+
+    facts = survey("up", "up", "up", "up", "up", hashes=tuple(hashes))
+
+    assert {name: divergence.is_outvoted for name, divergence in facts.divergent.items()} == {"m3": False}

@@ -400,8 +400,8 @@ class Facts:
         counts = Counter(key_hash.hash for key_hash in hashes)
         leader = None if self.leader is None else self.leader.name
         reference = max(hashes, key=lambda key_hash: (counts[key_hash.hash], key_hash.member == leader))
-        # A member whose hash is unknown could be on either side.
-        is_majority = 2 * counts[reference.hash] > len(hashes) + len(self.unknown_hashes)
+        # A member whose hash is unknown, or is from another compaction, could be on either side.
+        is_majority = 2 * counts[reference.hash] > len(self.hashes) + len(self.unknown_hashes)
         divergence = Divergence(other=reference.member, revision=reference.revision, is_outvoted=is_majority)
         return {key_hash.member: divergence for key_hash in hashes if key_hash.hash != reference.hash}
 
