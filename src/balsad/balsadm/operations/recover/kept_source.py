@@ -88,7 +88,8 @@ class KeptSource:
         plan, source = self._plan, self._expected_source(positions)
         host = plan.host_of(source.name)
         if any(log.cluster_id == source.cluster_id and log.end > source.end for log in positions):
-            # While clients write, the log that was read last is the longest. Only what the source still lacks is lost.
+            # While clients write, the source may be read at index 100, and another member just after it at 103.
+            # The source is read again, so that 101 to 103 are not reported as lost.
             (reread,) = read_positions([host], or_ask=self._cluster)
             source = reread if reread.has_log else source
         # Until the stop, the kept data grows with the source and, without --from, with any log that overtakes it.

@@ -5,6 +5,7 @@ The survey asks this for each copy, because comparing all keys costs a transfer.
     1. The *sample*, the first and last few writes of the copy's db file, is looked up in the current data.
     2. Unless that shows that the current data has the copy's last write, the two Raft logs are compared.
     3. `screen.find_sign` searches this evidence, a `Screening`, for a reason to compare all keys.
+    4. Two exceptions follow: a mere safety copy is not compared, and a member whose peers have started empty always is.
 
 For example, the cluster has the last write of last night's snapshot, so that needs no comparison. After the restore of
 an older snapshot, the cluster lacks this write, and all keys are compared.
@@ -43,9 +44,13 @@ class Screener:
         return None
 
     def _is_harmless_directory(self, read: ReadCopy, reason: Sign) -> bool:
-        """Whether it is a mere safety copy, as from `cp -a member member.bak`, that need not be transferred."""
+        """Whether it is a mere safety copy, as from `cp -a member member.bak`, that need not be transferred.
+
+        Only its db file is read. After a crash, that lacks the last 100 ms of writes, but reading the WAL would make
+        each check of a healthy cluster transfer it. Any real sign of a break still causes the full comparison.
+        """
         is_merely_recent = reason is Sign.SET_ASIDE  # returned only if nothing suggests a loss
-        return is_merely_recent and read.has_unread_log and self._has_no_own_key(read)
+        return is_merely_recent and read.has_unread_log and self._cluster_has_its_later_keys(read)
 
     def _read_evidence(self, read: ReadCopy) -> Screening:
         """Look up the sample, and compare the logs if that leaves a doubt."""
@@ -92,7 +97,7 @@ class Screener:
             return False
         return is_seen_to_lack(self._current.surviving_puts(read.position.db_revision), read.host, read.db_path)
 
-    def _has_no_own_key(self, read: ReadCopy) -> bool:
+    def _cluster_has_its_later_keys(self, read: ReadCopy) -> bool:
         """Whether a few pages prove that the cluster has each key that a db file wrote after their last shared put."""
         with self._search.skipping(read.copy.name):
             shared = self._current.surviving_puts(read.position.db_revision)

@@ -2,13 +2,14 @@
 
 `member add` creates such an entry, and the member fills it in at its first start. The first row that applies decides:
 
-    its host or its data was not read                      read it: `recover`, or get access
-    no server is set up at its address                     offer to remove the entry
+    its host was not visited, or its data not opened       `recover`, which reads more
+    its host rejects the login                             get access
+    its host is unreachable, or has no server              offer to remove the entry; its URL may be mistyped
     the server there has damaged or foreign data           `recover member`
-    it runs, and has served or its files were not read     show its log
+    it runs, and has served or its files are unreadable    show its log
     it is stopped, and has served                          `recover member`
     it is stopped, and has no data                         offer `recover member`
-    otherwise                                              offer to remove the entry
+    its files show that it has never served                offer to remove the entry
 
 An offer runs only once the operator has confirmed it. A stranger is a server of another cluster at that address.
 """
@@ -60,7 +61,7 @@ def _nameless_member(member: MemberFacts) -> Situation:
     name = host.installed_name
     if not name and member.stranger is not None:
         name = member.stranger.name
-    if not name:  # nothing is set up at its address
+    if not name:  # no server was found at its address
         return offered(removal, SituationId.UNSTARTED, member.name)
 
     joining = RecoverMember(name, member.peer_urls[0])
