@@ -11,7 +11,7 @@ from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.engine.same_keys import have_equal_hashes
+from balsad.balsadm.operations.engine.same_keys import compare_hashes
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -39,7 +39,8 @@ def compare_displaced(
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
     seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
-    may_diverge = seems_complete and not have_equal_hashes(cluster)
+    hashes = compare_hashes(cluster) if seems_complete else None
+    may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
     losses, unread = [], []
     for group in groups_to_compare(kept, positions, running, hashes_differ=may_diverge):
         first, host = group[0], host_of[group[0].name]
@@ -56,7 +57,8 @@ def compare_displaced(
             if may_diverge:
                 unread.append(first.name)
         else:
-            losses.append(describe_loss(kept, group, comparison, is_corrupt=may_diverge and first in running))
+            is_corrupt = hashes is Match.DIFFERENT and first in running  # only proven damage explains differences away
+            losses.append(describe_loss(kept, group, comparison, is_corrupt=is_corrupt))
     return tuple(losses), unread
 
 

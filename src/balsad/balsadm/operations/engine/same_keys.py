@@ -20,6 +20,7 @@ from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
 from balsad.balsadm.output.progress import Advance, stage
+from balsad.balsadm.survey.member_files.histories import Match
 from balsad.client.client import Client
 from balsad.client.messages import HashKVResponse, KeyValue
 from balsad.errors import CompactedError, RequestError
@@ -95,19 +96,19 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
         raise OtherKeys(name, comparison.leader, comparison.revision)
 
 
-def have_equal_hashes(cluster: ClusterClient) -> bool:
-    """Whether the running voters are seen to have the same keys. False also if their hashes cannot be compared."""
+def compare_hashes(cluster: ClusterClient) -> Match:
+    """Whether the running voters have the same keys, by their hashes. Equal logs do not prove that."""
     for _ in range(_HASH_ATTEMPTS):
         voters = [member for member in cluster.probe_if_up() if member.is_alive and not member.member.isLearner]
         if len(voters) < 2:
-            return True
+            return Match.SAME
         try:
             hashes = _comparable_hashes(cluster, voters, min(member.revision for member in voters))
         except RequestError:
-            return False
+            return Match.UNKNOWN
         if hashes is not None:
-            return len(set(hashes.values)) == 1
-    return False
+            return Match.SAME if len(set(hashes.values)) == 1 else Match.DIFFERENT
+    return Match.UNKNOWN
 
 
 def have_hash_of_file(cluster: ClusterClient, members: Sequence[MemberStatus], path: str, revision: int) -> bool:
