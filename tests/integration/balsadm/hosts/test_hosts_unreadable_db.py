@@ -2,6 +2,7 @@
 
 import os
 import shlex
+from types import SimpleNamespace
 
 import pytest
 
@@ -9,8 +10,13 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.survey.host_visits.data_check import DataCheck
+from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_or_fail, read_surviving_puts
+from balsad.balsadm.survey.readings.host import DataState
+from balsad.balsadm.texts import Texts
+from tests.kit.balsadm.surveys import EXAMINED, survey
 
 
 @pytest.mark.parametrize("content", [b"", bytes(32768)], ids=["empty", "damaged"])
@@ -40,11 +46,15 @@ def wrap_scripts(monkeypatch, wrap):
     monkeypatch.setattr(Machine, "run", lambda self, script, **options: run(self, wrap(script), **options))
 
 
-@pytest.mark.parametrize("pattern", ["member", "member/snap", "member/snap/db", "member/wal", "member/wal/*.wal"])
-def test_a_missing_permission_is_no_damage(pattern, read_member, tmp_path, monkeypatch):
+@pytest.fixture
+def unprivileged(monkeypatch):
     if os.geteuid() == 0:
-        unprivileged = ["setpriv", "--inh-caps=-all", "--bounding-set=-all", "sh", "-c"]
-        wrap_scripts(monkeypatch, lambda script: shlex.join([*unprivileged, script]))
+        command = ["setpriv", "--inh-caps=-all", "--bounding-set=-all", "sh", "-c"]
+        wrap_scripts(monkeypatch, lambda script: shlex.join([*command, script]))
+
+
+@pytest.mark.parametrize("pattern", ["member", "member/snap", "member/snap/db", "member/wal", "member/wal/*.wal"])
+def test_a_missing_permission_is_no_damage(pattern, read_member, tmp_path, unprivileged):
     (path,) = tmp_path.glob(pattern)
     path.chmod(0)
 
@@ -76,3 +86,36 @@ def test_a_db_that_cannot_be_looked_up_is_not_missing(read_member, tmp_path):
 
     db.symlink_to(db)
     assert read_member().db_reason
+
+
+def test_lost_and_found_does_not_prevent_the_transfer_of_a_log(read_member, tmp_path, unprivileged):
+    directory = tmp_path / "member/wal/lost+found"
+    directory.mkdir(mode=0)
+
+    position = read_member()
+
+    directory.rmdir()
+    assert position.written is not None
+
+
+def check_stopped(data_dir, message_id=""):
+    check = DataCheck(output=SimpleNamespace(text=Texts("en")), depth=Depth.REPAIR, cluster_id=1, has_quorum=True)
+    host = MemberHost(name="m1", data_dir=str(data_dir), user="nobody")
+    return check.check_stopped(EXAMINED, survey("up").members[0], host, message_id)
+
+
+def test_a_member_on_a_host_without_tar_still_has_its_data(read_member, tmp_path, monkeypatch):
+    wrap_scripts(monkeypatch, lambda script: f"tar() {{ return 127; }}\n{script}")
+
+    evidence = check_stopped(tmp_path)
+
+    assert evidence.data is DataState.PRESENT
+    assert evidence.unread_files is not None
+
+
+def test_the_examination_continues_if_etcd_lacks_the_permission_too(read_member, tmp_path, unprivileged):
+    (tmp_path / "member/snap/db").chmod(0)
+
+    assert check_stopped(tmp_path, "file-not-accessible").data is DataState.PRESENT
+    with pytest.raises(PermissionMissing):
+        check_stopped(tmp_path)

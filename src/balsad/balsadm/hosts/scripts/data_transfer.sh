@@ -3,10 +3,11 @@
 # machine they would lead to other data.
 
 # DIRECTORY OMITTED. Where tar can, it leaves out holes, the file named OMITTED, and the preallocated next segment.
+# A WAL on its own disk has a lost+found, which only root can read.
 pack_sparse() {
     test -d "$1" || { echo "no such directory: $1" >&2; exit 1; }
     case $(tar --help 2>&1) in
-        *--sparse*) set -- "$1" --sparse --blocking-factor=128 --exclude='[01].tmp' ${2:+"--exclude=$2"} ;;
+        *--sparse*) set -- "$1" --sparse --blocking-factor=128 --exclude='[01].tmp' --exclude=lost+found ${2:+"--exclude=$2"} ;;
         *) set -- "$1" ;;
     esac
     tar -chf - -C "$@" . || test $? = 1

@@ -17,12 +17,13 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.host_script import file_stem
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.process_watch import ProcessWatch
-from balsad.balsadm.hosts.transport.machine import machine_of, on_all
+from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import (
     bundle_defects,
@@ -409,7 +410,10 @@ def _may_come_back(member: Installation) -> bool:
         return False
     if supervisor_of(host).retries_forever:  # the kubelet's back-off may outlast the wait
         return False
-    (position,) = read_positions([host])
+    try:
+        (position,) = read_positions([host])
+    except (PermissionMissing, HostFailed):  # it is then reported as unverified, and the others are still renewed
+        return False
     return position.has_log and bool(position.db_revision) and not (position.db_reason or position.is_log_truncated)
 
 

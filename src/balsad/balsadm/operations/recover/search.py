@@ -5,7 +5,7 @@ The planner of a rebuild calls it if balsadm has chosen the source itself: witho
 the former host                              the rebuild
 has a newer log or db of this cluster        is refused, and both places are named
 is up, and refuses the login                 is refused until the operator gets access, or names the source
-does not respond, or has damaged files       continues with a warning: most former hosts are gone for good
+does not respond, or has unreadable files    continues with a warning: most former hosts are gone for good
 """
 
 from __future__ import annotations
@@ -15,9 +15,10 @@ from collections.abc import Sequence
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, former_addresses, newest
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -43,7 +44,11 @@ def refuse_newer_elsewhere(
         else:
             former_hosts += [host for host in found if (host.ssh, host.data_dir) not in current_places]
 
-    for former, log in zip(former_hosts, read_positions(former_hosts), strict=True):
+    for former, log in zip(former_hosts, on_all(former_hosts, _read_log), strict=True):
+        if isinstance(log, Problem):
+            reason = output.text.reason(log.id, log.facts)
+            _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", reason)
+            continue
         has_files = bool(log.fingerprint)
         if has_files and not log.has_log:
             _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", log.reason)
@@ -57,6 +62,14 @@ def refuse_newer_elsewhere(
         elif log.is_log_truncated:  # the lost end of its log may have been newer
             reason = output.text("evidence.log-truncated", index=log.index, applied=log.db_index)
             _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", reason)
+
+
+def _read_log(former: MemberHost) -> DataPosition | Problem:
+    """Return the position of a former data dir, or why it is unknown."""
+    try:
+        return read_positions([former])[0]
+    except (PermissionMissing, HostFailed) as problem:
+        return problem
 
 
 def _is_newer(former: DataPosition, chosen: DataPosition) -> bool:

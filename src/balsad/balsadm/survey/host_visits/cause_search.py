@@ -35,7 +35,7 @@ class CauseSearch:
     installation: Installation
     evidence: HostEvidence
     message_id: str
-    """The last error that the member has logged, as an ID from `survey/logs/messages.py`; empty if none is known."""
+    """The last error that the member has logged, as an ID from `logs/etcd_messages.py`; empty if none is known."""
     has_quorum: bool
 
     def run(self) -> HostEvidence:

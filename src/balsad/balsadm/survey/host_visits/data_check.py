@@ -21,9 +21,10 @@ from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
-from balsad.balsadm.hosts.transport.machine import FilesInUse
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
@@ -61,7 +62,14 @@ class DataCheck:
     ) -> HostEvidence:
         """Check a member without a process. `message_id` is the last error that it has logged."""
         if not host.pod:
-            evidence = self._read_files(evidence, member, host)
+            try:
+                evidence = self._read_files(evidence, member, host)
+            except HostFailed as problem:  # its log or its host may still show the cause, and it may still start
+                return self._with_unread_files(evidence, _presence(host), problem)
+            except PermissionMissing as problem:
+                if obstacles.foreign_owner(host, message_id) is None:
+                    raise  # only balsadm lacks the permission, so the operator is asked for access
+                return self._with_unread_files(evidence, DataState.PRESENT, problem)
             if evidence.data in (DataState.MISSING, DataState.DAMAGED) and evidence.revision is None:
                 # There is no readable db file, so `data-dir` may point to the wrong place.
                 evidence = replace(evidence, other_data_dir=obstacles.data_nearby(host))
@@ -82,7 +90,7 @@ class DataCheck:
         try:
             with_files = self._read_files(evidence, member, host)
         except Problem as problem:
-            return replace(evidence, unread_files=unknown_because(self.output.text, problem))
+            return self._with_unread_files(evidence, evidence.data, problem)
 
         if with_files.data_of:  # with another server's data, it never follows the leader
             return replace(with_files, data=DataState.OUTDATED)
@@ -90,6 +98,9 @@ class DataCheck:
             return with_files
         # Keep the revision and the index, but no verdict: the files may have changed while they were read.
         return replace(with_files, data=DataState.UNKNOWN, lacks_log=False, reason=evidence.reason)
+
+    def _with_unread_files(self, evidence: HostEvidence, data: DataState, problem: Problem) -> HostEvidence:
+        return replace(evidence, data=data, unread_files=unknown_because(self.output.text, problem))
 
     def _is_stuck_without_wal(self, evidence: HostEvidence, member: MemberFacts) -> bool:
         """Whether a process without a WAL cannot get one. It tries to join, which needs a quorum and no old keys."""

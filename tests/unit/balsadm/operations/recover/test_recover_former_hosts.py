@@ -8,6 +8,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.detection import configured_host
+from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.operations.recover import search
 from balsad.balsadm.survey.member_files.positions import DataPosition
 
@@ -21,9 +22,9 @@ def warnings_for(monkeypatch):
     monkeypatch.setattr(search, "former_addresses", lambda *_: ["http://old:2380"])
     monkeypatch.setattr(search, "find_any_data", lambda *_, settings: [former])
 
-    def compare(**fields):
+    def compare(error=None, **fields):
         output = Mock()
-        monkeypatch.setattr(search, "read_positions", lambda _: [replace(CHOSEN, **fields)])
+        monkeypatch.setattr(search, "read_positions", Mock(return_value=[replace(CHOSEN, **fields)], side_effect=error))
         search.refuse_newer_elsewhere(output, CHOSEN, [current], [known])
         return [call.args[0] for call in output.find.call_args_list]
 
@@ -42,3 +43,7 @@ def test_an_older_db_with_a_truncated_log_is_reported_as_damaged(warnings_for):
 def test_older_intact_data_and_other_clusters_are_ignored(warnings_for):
     assert warnings_for(index=100, db_index=100) == []
     assert warnings_for(index=100, db_index=900, cluster_id=0xB) == []
+
+
+def test_unreadable_files_are_reported_and_do_not_end_the_rebuild(warnings_for):
+    assert warnings_for(HostFailed("old", "m1", "tar: not found")) == ["former-place-unread"]
