@@ -309,7 +309,7 @@ class WatchHub:
             watcher.state = GONE
             self.watcher_count -= 1
             del stream.watchers[watcher.id]
-            stream.compacted_ids.add(watcher.id)
+            stream.compacted_ids[watcher.id] = None
         elif watcher.min_revision > self._store.current_revision:
             self._make_synced(watcher)
         else:
@@ -409,7 +409,7 @@ class WatchHub:
         batch = WatchBatch(0, [], compact_revision)
         if stream.sink(watcher.id, batch):
             stream.forget(watcher)
-            stream.compacted_ids.add(watcher.id)
+            stream.compacted_ids[watcher.id] = None
         else:
             self._leave_unsynced(watcher)
             self._hold(watcher, batch)

@@ -79,7 +79,7 @@ class WatchStream:
         self.idle_ticks = 0
         self.watchers: dict[int, Watcher] = {}
         # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
-        self.compacted_ids: set[int] = set()
+        self.compacted_ids: dict[int, None] = {}  # an empty set would take 150 bytes more for each stream
         self.unsynced: dict[Watcher, None] = {}
         # While the sink has no space, none of the watchers gets events.
         self.is_blocked = False
@@ -125,7 +125,7 @@ class WatchStream:
         if watcher is not None:
             self.forget(watcher)
         elif watch_id in self.compacted_ids:
-            self.compacted_ids.remove(watch_id)
+            del self.compacted_ids[watch_id]
         else:
             return False
         return True

@@ -106,6 +106,20 @@ class _WatchOptions:
 
 
 class _WatchCall:
+    __slots__ = (
+        "_access",
+        "_api",
+        "_call",
+        "_header",
+        "_held",
+        "_logged_count",
+        "_options",
+        "_progress_retry",
+        "_progress_timer",
+        "_store",
+        "_stream",
+    )
+
     def __init__(self, api: WatchApi, call: Call) -> None:
         self._api = api
         self._access = api.access
