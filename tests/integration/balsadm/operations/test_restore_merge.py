@@ -12,9 +12,11 @@ from balsad.balsadm.history.rollback import write_steps
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.copies import reading
 from balsad.client.sync import Client
+from balsad.errors import RequestError
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.hosts.ssh_hosts import HOST, ssh_hosts
+from tests.kit.waiting import TIMEOUT_S, wait_for_success
 
 pytestmark = pytest.mark.long
 DEFINITION = "/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
@@ -196,3 +198,28 @@ def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):
 
         assert balsadm("diff", "--from", "m4").code == 2
         assert balsadm("restore", directory, "--dry-run", "-w", "json").json["result"]["lost_writes"]["state"] == "some"
+
+
+def test_no_key_is_written_through_the_endpoints_of_two_clusters(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        alone, old = cluster[2], tmp_path / "m3.bak"
+        put_at(alone, "shared")
+        alone.stop()
+        alone.data_dir.rename(old)
+        alone.write_script(f"{alone.name}={alone.peer_url}")
+        alone.start()
+        put_at(alone, "alone")
+        put_at(cluster[0], "majority")
+        put_at(cluster[1], "majority")
+
+        for flag in ("--merge", "--prefix=/app/"):
+            refused = balsadm("restore", old, flag, "--yes", "-w", "json")
+
+            assert (refused.code, refused.json["findings"][0]["id"]) == (3, "writes-to-two-clusters"), refused.out
+        majority = f"--endpoints={cluster[0].client_url},{cluster[1].client_url}"
+        assert balsadm("restore", old, "--prefix=/app/", majority, "--yes").code == 0
+
+
+def put_at(host, value):
+    with closing(Client([host.client_url], timeout=TIMEOUT_S)) as client:
+        wait_for_success(lambda: client.kv.put("/app/a", value), (RequestError,))

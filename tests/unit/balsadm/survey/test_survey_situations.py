@@ -258,3 +258,9 @@ def test_a_wrong_owner_is_corrected_before_the_chosen_history_is_installed():
 
     assert situations(facts)[0].id is SituationId.WRITES_ELSEWHERE
     assert situations(facts, Answers(source=SNAPSHOT.name))[0].command == "chown"
+
+
+def test_no_merge_is_advised_beside_a_second_cluster():
+    first, *_ = situations(survey("up", copies=(FORKED,), rivals=(RIVAL,)), Answers())
+
+    assert (first.id, first.command) == (SituationId.TWO_HISTORIES, "balsadm recover --from /saved.db")

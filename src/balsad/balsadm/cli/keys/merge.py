@@ -17,6 +17,7 @@ from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.merge import Merge
 from balsad.balsadm.operations.settling import settle_merged
 from balsad.ctl.go_text import bytes_of
@@ -27,7 +28,7 @@ _SHOWN: Final = 10
 def merge_copy(context: Context, source: OpenedSource) -> None:
     """Show the plan, ask, and write it. Raises Done, Problem."""
     output, prefix = context.output, bytes_of(context.flags.text("prefix"))
-    context.session.check_cluster()
+    require_one_cluster(context)
     verify_source(source.path, source.name)
     with closing(FileState(source.path)) as copy:
         if prefix and not context.session.call(copy.keys(prefix)):

@@ -13,6 +13,7 @@ from balsad.balsadm.history.objects import ROOT, before_deletion, is_being_delet
 from balsad.balsadm.history.rollback import TXN_OPS, Plan, batches, live_leases, plan_rollback, write_steps
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
+from balsad.balsadm.invocation.write_target import require_one_cluster
 
 _SHOWN: Final = 20
 
@@ -29,7 +30,7 @@ def rollback(context: Context) -> None:
     txn_ops = context.flags.number("max-txn-ops")
     if txn_ops < 1:
         raise Problem("max-txn-ops", code=USAGE, count=txn_ops)
-    context.session.check_cluster()
+    require_one_cluster(context)
     with open_point(context.sources, when, name) as old:
         if not is_prefix:
             check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))

@@ -36,6 +36,7 @@ from balsad.balsadm.history.objects import (
 )
 from balsad.balsadm.history.rollback import CALL_S
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import (
     NAMESPACE,
     Chosen,
@@ -63,7 +64,7 @@ def delete(context: Context) -> None:
         raise Problem("arguments", code=USAGE, use="balsadm k8s delete KIND NAME|--all")
     if flags.on("all-namespaces") and (flags.text("namespace") or not flags.on("all")):
         raise Problem("k8s-all-namespaces", code=USAGE)
-    context.session.check_cluster()
+    require_one_cluster(context)
     if flags.on("all"):
         _delete_kind(context, context.args[0])
     else:

@@ -29,6 +29,7 @@ from balsad.balsadm.history.objects import (
 from balsad.balsadm.history.points import with_stored
 from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.balsadm.operations.k8s_restore_checks import check_restored
 from balsad.balsadm.operations.k8s_undo import plan_pages
@@ -38,7 +39,7 @@ def undo(context: Context) -> None:
     """Restore what `k8s delete` removed, by its ID, or an earlier version of any deleted object."""
     if len(context.args) == 1:
         copy = read_copy(os.environ, context.args[0])
-        context.session.check_cluster()
+        require_one_cluster(context)
         context.output.result["copy"] = context.args[0]
         _restore_objects(
             context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("root", root_of(context)))
@@ -47,7 +48,7 @@ def undo(context: Context) -> None:
     when = context.flags.text("at") or _before_deletion(context)
     if not when:
         raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
-    context.session.check_cluster()
+    require_one_cluster(context)
     with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
         _restore_objects(context, old, [obj.key for obj in chosen.all], root_of(context))

@@ -29,6 +29,7 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.repairs.rebuild import restore_cluster
+from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.recover.db_metadata import revision_of
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
 from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
@@ -179,7 +180,7 @@ def _to_file(context: Context, source: OpenedSource) -> None:
 
 
 def _prefix(context: Context, source: OpenedSource) -> None:
-    context.session.check_cluster()
+    require_one_cluster(context)
     prefix, deletes = bytes_of(context.flags.text("prefix")), context.flags.on("delete-new")
     with closing(FileState(source.path)) as old:
         if not deletes and not context.session.call(old.keys(prefix)):

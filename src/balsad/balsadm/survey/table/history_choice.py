@@ -5,7 +5,7 @@ Only the operator knows which history the applications need, so the rule has an 
 
     theirs could not be compared             a command that reads it
     this survey compares no keys             `balsadm recover`
-    theirs is a file that can be merged      `restore COPY --merge`
+    theirs is a file that can be merged      `restore COPY --merge`, unless a second cluster serves
     theirs is one member, with fewer keys    `recover member`, unless it serves a second cluster
     otherwise                                `recover --from`, with the side that keeps more keys
 
@@ -68,7 +68,9 @@ def other_histories(case: Case) -> Iterator[Situation]:
 def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation | None:
     """Apply the table at the top. Returns None if the members should be started first."""
     facts, theirs = case.facts, others[0]
-    is_ours_first = _can_merge(theirs) or _is_ours_better(facts, ours, theirs)  # a merge keeps our data
+    # Beside a second cluster, a merge could reach either, and the later choice between them could discard it.
+    should_merge = _can_merge(theirs) and not _has_second_cluster(facts)
+    is_ours_first = should_merge or _is_ours_better(facts, ours, theirs)  # a merge keeps our data
     if is_ours_first and _can_wait_for_start(case, others):
         return None
 
@@ -83,7 +85,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
     if theirs.comparison is None and not facts.are_copies_read:
         return replace(choice, command=RECOVER, otherwise="").with_facts(variant="unread")
 
-    if _can_merge(theirs) and facts.has_quorum:
+    if should_merge and facts.has_quorum:
         merge = command_line("balsadm", "restore", theirs.name, "--merge")
         go_back = recover_with("--from", theirs.name, "--dry-run")
         choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep_ours, way_back=go_back)
@@ -110,9 +112,13 @@ def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> str:
     return recover_with("--from", copy.name, "--dry-run")  # `diff` needs a serving cluster
 
 
+def _has_second_cluster(facts: Facts) -> bool:
+    return any(not rival.is_member for rival in facts.rivals)
+
+
 def _is_one_replaceable_member(facts: Facts, others: Sequence[DataCopy]) -> bool:
     """Whether the only competing copy is a member, whose data the serving cluster can replace."""
-    if any(not rival.is_member for rival in facts.rivals):
+    if _has_second_cluster(facts):
         return False  # either of two clusters can be "ours", by the endpoints; only `--from` means the same on both
     return facts.has_quorum and len(others) == 1 and others[0].kind is CopyKind.MEMBER
 

@@ -36,6 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "merge.repeat": "The merge is not complete. Run the same command again to complete it.",
     "finding.merge-maybe-deleted": "The {count} missing keys were lost, or were deleted later: the cluster may have continued from this copy.",
     "finding.log-not-applied": "The WAL of {about} could not be applied, so only its database is used. Its latest writes may be missing.",
+    "problem.writes-to-two-clusters": "The endpoints lead to two clusters: {endpoint} has a history of its own. Nothing was changed. Choose one history first, or pass only the endpoints of one cluster.",
     "problem.merge-unrelated": "No key shows that {name} and the cluster have a common history, so balsadm cannot tell which values are newer. Nothing was changed. A restore of a prefix copies its keys and overwrites those that differ.",
     "past.no-leases": "User {user} may not read the Kubernetes leases that map times to revisions. To allow it: {etcdctl_as_root} role grant-permission ROLE read {prefix} --prefix",
     "past.moment": "{time} was revision {revision}.",

@@ -36,6 +36,7 @@ TEXTS: Final[dict[str, str]] = {
     "merge.repeat": "合并尚未完成。再次运行同一命令即可完成。",
     "finding.merge-maybe-deleted": "缺少的 {count} 个键可能是丢失了，也可能是后来被删除的：集群可能正是从该副本延续而来。",
     "finding.log-not-applied": "无法应用 {about} 的 WAL，因此只使用其数据库。最新的写入可能缺失。",
+    "problem.writes-to-two-clusters": "这些端点属于两个集群：{endpoint} 有自己的历史。未做任何更改。请先选定一个历史，或只指定一个集群的端点。",
     "problem.merge-unrelated": "没有任何键表明 {name} 与集群有共同的历史，因此无法判断哪些值较新。未做任何更改。按前缀恢复会复制其中的键，并覆盖不同的值。",
     "past.no-leases": "用户 {user} 无权读取用于把时间换算为修订版本的 Kubernetes Lease。授权命令：{etcdctl_as_root} role grant-permission ROLE read {prefix} --prefix",
     "past.moment": "{time} 对应修订版本 {revision}。",
