@@ -190,13 +190,11 @@ def _write(path: str, whole: Mapping[str, Any]) -> bool:
 
 def former_addresses(recorded: Sequence[Membership], member: KnownMember) -> tuple[str, ...]:
     """Peer URLs at which a member of this name was before."""
-    urls = (
-        url
-        for membership in reversed(recorded)
-        for old in membership.members
-        if old.name == member.name
-        for url in old.peer_urls
-    )
+    urls: list[str] = []
+    for membership in reversed(recorded):
+        for old in membership.members:
+            if old.name == member.name:
+                urls += old.peer_urls
     return tuple(dict.fromkeys(url for url in urls if url not in member.peer_urls))
 
 

@@ -369,7 +369,8 @@ def _has_expired_ca(
 
 
 def _serving_endpoints(cluster: ClusterClient, files: Sequence[CertificateFile]) -> tuple[str, ...]:
-    served = [url for file in files for use in file.uses if use.role is Role.SERVER for url in use.urls]
+    server_uses = [use for file in files for use in file.uses if use.role is Role.SERVER]
+    served = [url for use in server_uses for url in use.urls]
     return tuple(cluster.serving([*cluster.client.endpoints, *served]))
 
 
