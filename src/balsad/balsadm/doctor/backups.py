@@ -45,7 +45,8 @@ def with_backups(sources: Sources, facts: Facts) -> Facts:
     try:  # each reading is kept if the next one fails
         if not has_backups(sources):
             return with_unread(facts, "backups", connection.label, texts("doctor.no-cluster"), is_fault=False)
-        revision = _current_revision(sources, facts)
+        # If no member runs, the revision is 0, for which `backup_health` reports no lag or loss.
+        revision = max((member.revision for member in facts.members if member.is_alive), default=0)
         if connection.cluster is not None:
             facts = replace(facts, backup_findings=tuple(job_findings(connection.cluster)))
         if (second := sources.backups.for_copy()) is not None:
@@ -53,17 +54,6 @@ def with_backups(sources: Sources, facts: Facts) -> Facts:
         return _with_first_target(sources, facts, revision)  # last, because it drops the findings that repeat its own
     except Problem as problem:  # invalid backup settings must not hide the state of the members
         return with_unread(facts, "backups", connection.title, texts(f"problem.{problem.id}", **problem.facts))
-
-
-def _current_revision(sources: Sources, facts: Facts) -> int:
-    """Return the cluster's revision. If no member runs, that is 0, for which `backup_health` reports no lag or loss."""
-    from balsad.balsadm.backup.timelines.health import cluster_revision
-
-    revision = max((member.revision for member in facts.members if member.is_alive), default=0)
-    if facts.sample is not None and facts.has_quorum:
-        # Sampling the performance took a while. A backup from that time would seem to be ahead of the cluster.
-        return max(revision, cluster_revision(sources.session))
-    return revision
 
 
 def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:

@@ -44,6 +44,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cluster.members import probe_cluster
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.texts import Note
 
@@ -152,7 +153,9 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         history = load_history(settings, archive)
         if is_of_other_cluster(settings, history):
             return history, _of_other_cluster(history, assess(history, 0, time.time(), keys=keys))
-        return history, assess(history, revision, time.time(), is_target_full=is_full, keys=keys, max_lag_s=max_lag_s)
+        now = time.time()
+        current = revision_after_listing(settings.session, history, revision, now)
+        return history, assess(history, current, now, is_target_full=is_full, keys=keys, max_lag_s=max_lag_s)
 
     history, health = read()
     if health.is_lagging and max_lag_s <= _RECHECK_S_MAX:
@@ -160,7 +163,7 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         time.sleep(max(_RECHECK_S, max_lag_s))
         history, health = read()
     if (lost := _overtaken_timeline(settings.session, archive, history, health)) is not None:
-        facts = {"state": OVERTAKEN, "revision": revision, "saved": lost.reached}
+        facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
         finding = Finding(id="data-lost", about=health.cluster, severity="error", remedy="balsadm recover", facts=facts)
         health = replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))
     archive.metadata.save()
@@ -181,6 +184,20 @@ def best_health(settings: BackupSettings, revision: int) -> BackupHealth:
     if not healths:
         raise problems[0]
     return healths[-1] if healths[-1].is_better_than(healths[0]) else healths[0]
+
+
+def revision_after_listing(session: ClusterSession, history: ClusterHistory, revision: int, now: float) -> int:
+    """Return `revision`, which was read before the listing, or ask all members again if the backups are ahead of it.
+
+    A backup may have been taken in between, or the member that reported it may lag. Neither is a loss.
+    """
+    if not revision or history.current is None or revision >= _settled_revision(history.current, now):
+        return revision
+    try:
+        members = session.call(probe_cluster(session.client, session.timeout_s))
+    except Problem:
+        return revision  # nothing refutes the loss, so it is reported
+    return max([revision, *(member.revision for member in members if member.is_alive)])
 
 
 def _overtaken_timeline(

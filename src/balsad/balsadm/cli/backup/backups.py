@@ -28,7 +28,7 @@ from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.source import Source
 from balsad.balsadm.backup.target_setup import check_new_target, is_target_full
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
-from balsad.balsadm.backup.timelines.health import assess, cluster_revision
+from balsad.balsadm.backup.timelines.health import assess, cluster_revision, revision_after_listing
 from balsad.balsadm.backup.timelines.selection import find_backup, select_history
 from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
@@ -300,6 +300,8 @@ def list_all(context: Context) -> None:
         clusters = [own, *(other for other in clusters if other.current not in own.timelines)]
     clusters.sort(key=lambda history: history.name)
     now = datetime.now(UTC)
+    if own is not None:
+        revision = revision_after_listing(context.session, own, revision, now.timestamp())
     listed = [
         (history, stored, backup)
         for history in clusters
