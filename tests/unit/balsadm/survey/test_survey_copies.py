@@ -54,6 +54,12 @@ SCREENS = {
     "own snapshot of months ago": (file(90), PAST, ESTABLISHED, None),
     "directory from before an upgrade": (file(9, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
     "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, Sign.SET_ASIDE),
+    "recent directory without a log": (
+        replace(file(2, CopyKind.DIRECTORY), is_damaged=True, has_db_only=True),
+        PAST,
+        ESTABLISHED,
+        Sign.SET_ASIDE,
+    ),
     "a member was replaced since": (file(2), Screening(position=position(50, 60, "124")), ESTABLISHED, None),
     "removed member with nothing new": (FORMER, replace(PAST, is_last_write_kept=True), ESTABLISHED, None),
     "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
