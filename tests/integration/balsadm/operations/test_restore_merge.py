@@ -171,6 +171,35 @@ def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeyp
         assert balsadm("recover", "--yes").code == 0
 
 
+@pytest.mark.parametrize("kept_in", ["wal", "db"])
+def test_a_key_in_only_one_file_of_a_replaced_directory_is_reported(tmp_path, monkeypatch, kept_in):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        old = tmp_path / "m1.bak/member"
+        for key in (*(f"/shared/{number}" for number in range(10)), "/heartbeat"):
+            cluster.put(key, "1")
+        copy_data(cluster, tmp_path / "earlier")
+        cluster.put("/heartbeat", "2")
+        copy_data(cluster, tmp_path / "last-commit")
+        for key in ("/lost", *["/heartbeat"] * 10):
+            cluster.put(key, "3")
+        swap_data(cluster, aside=old.parent, back=tmp_path / "earlier")
+        if kept_in == "wal":  # as after a crash
+            shutil.copyfile(tmp_path / "last-commit/member/snap/db", old / "snap/db")
+        else:
+            shutil.rmtree(old / "wal")
+        shutil.rmtree(tmp_path / "last-commit")
+        for path in old.glob("*/*"):  # hosts report whole seconds, and the file times must give no sign
+            os.utime(path, (time.time() + 2,) * 2)
+        with connected(cluster) as client:
+            revisions = [client.kv.put(key, "newer").header.revision for key in ("ready", "/heartbeat") * 30]
+            client.kv.compact(revisions[-1], physical=True)
+
+            assert balsadm("recover", "--yes").code == 1
+            assert balsadm("restore", old, "--merge", "--yes").code == 0
+            assert "/lost" in stored(client)
+            assert balsadm("recover", "--yes").code == 0
+
+
 def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):
     (tmp_path / "ssh").mkdir()
     target = f"--target={tmp_path}/backups"

@@ -155,13 +155,13 @@ probe_embedding() {
     section config; cat "$1/config"
 }
 
-# DATA-DIR WAL-DIR. Prints something if the newest snapshot or the WAL after it may have a key of the v2 API.
+# MEMBER-DIR WAL-DIR. Prints something if the newest snapshot or the WAL after it may have a key of the v2 API.
 find_v2_traces() {
-    find_v2_in_snapshot "$1/member"
+    find_v2_in_snapshot "$1"
     for path in "$2"/*.wal; do
         if [ -n "$newest" ] && [ -n "$(find "$newest" -newer "$path")" ]; then continue; fi
         # The length of a path of ten bytes is a newline.
-        if grep -lE "(PUT|POST)$(printf '\032')(.{1,2}/[12]/|\$)" "$path"; then return; fi
+        if tr '\n\000' ' \n' < "$path" | grep -lE "(PUT|POST)$(printf '\032').{1,2}/[12]/"; then return; fi
     done
 }
 

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from balsad.balsadm.hosts.usage import directory_may_have_v2_keys
 from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.log_evidence import with_log_evidence
@@ -25,6 +26,7 @@ from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening, Sign
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
+from balsad.balsadm.survey.member_files.log_tail import may_have_writes_after
 from balsad.balsadm.survey.member_files.sampled_writes import is_seen_to_lack, read_tail
 from balsad.balsadm.survey.table.copy_order import is_leftover
 
@@ -46,11 +48,13 @@ class Screener:
     def _is_harmless_directory(self, read: ReadCopy, reason: Sign) -> bool:
         """Whether it is a mere safety copy, as from `cp -a member member.bak`, that need not be transferred.
 
-        Only its db file is read. After a crash, that lacks the last 100 ms of writes, but reading the WAL would make
-        each check of a healthy cluster transfer it. Any real sign of a break still causes the full comparison.
+        Only a few pages of its db file and the end of its log are read. Any doubt causes the full comparison.
         """
         is_merely_recent = reason is Sign.SET_ASIDE  # returned only if nothing suggests a loss
-        return is_merely_recent and read.has_unread_log and self._cluster_has_its_later_keys(read)
+        if is_merely_recent and read.has_unread_log:
+            with self._search.skipping(read.copy.name):
+                return self._cluster_has_its_later_keys(read) and not _may_have_keys_outside_db(read)
+        return False  # also after a failed read, which proves nothing
 
     def _read_evidence(self, read: ReadCopy) -> Screening:
         """Look up the sample, and compare the logs if that leaves a doubt."""
@@ -99,13 +103,19 @@ class Screener:
 
     def _cluster_has_its_later_keys(self, read: ReadCopy) -> bool:
         """Whether a few pages prove that the cluster has each key that a db file wrote after their last shared put."""
-        with self._search.skipping(read.copy.name):
-            shared = self._current.surviving_puts(read.position.db_revision)
-            tail = read_tail(shared, read.host, read.db_path)
-            if tail is None:  # it is unreadable, shares no put, or has too many later writes
-                return False
-            if not tail.writes:
-                return True
-            sampled = self._current.look_up(tail)
-            return sampled.has_every_key and sampled.match is not Match.DIFFERENT
-        return False  # reached after a failed read, which proves nothing
+        shared = self._current.surviving_puts(read.position.db_revision)
+        tail = read_tail(shared, read.host, read.db_path)
+        if tail is None:  # it is unreadable, shares no put, or has too many later writes
+            return False
+        if not tail.writes:
+            return True
+        sampled = self._current.look_up(tail)
+        return sampled.has_every_key and sampled.match is not Match.DIFFERENT
+
+
+def _may_have_keys_outside_db(directory: ReadCopy) -> bool:
+    """Whether it may have writes that are only in its log, or v2 keys, which no db file has. Raises Problem."""
+    host, path = directory.host, directory.copy.path
+    if may_have_writes_after(host, f"{path}/wal", directory.position.db_index):
+        return True
+    return directory_may_have_v2_keys(host, path)
