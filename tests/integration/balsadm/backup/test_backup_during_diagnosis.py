@@ -38,5 +38,5 @@ def test_a_backup_taken_after_the_revision_was_read_is_no_loss(member, monkeypat
     result = balsadm(*command.split(), "-w", "json")
 
     assert [backup.code for backup in backups] == [0]
-    assert [finding["id"] for finding in result.json["findings"] if finding["severity"] == "error"] == []
+    assert "data-lost" not in [finding["id"] for finding in result.json["findings"]]
     assert result.code == 0

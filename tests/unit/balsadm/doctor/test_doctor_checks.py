@@ -11,6 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.backup.timelines.health import BackupHealth
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
@@ -407,6 +408,16 @@ def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])
 
     assert (finding.remedy, finding.otherwise) == ("balsadm recover", 'id = "c1"')
+
+
+def test_a_backup_taken_after_the_probe_does_not_suggest_an_empty_restart() -> None:
+    backups = tuple(replace(backup, revision=500_001) for backup in HEALTHY.backups)
+    health = BackupHealth(cluster="prod", target="/backups", revision=500_001)
+    facts = replace(HEALTHY, recorded_id="c0", backups=backups, backup_health=health)
+
+    (finding,) = diagnose(facts, ["cluster-mismatch"])
+
+    assert finding.remedy == 'id = "c1"'
 
 
 def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:

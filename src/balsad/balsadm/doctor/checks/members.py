@@ -103,7 +103,10 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
 
 def _is_behind_backups(facts: Facts) -> bool:
     saved = max((backup.revision for backup in facts.backups or ()), default=0)
-    return max((member.revision for member in facts.responding), default=0) < saved
+    revisions = [member.revision for member in facts.responding]
+    if facts.backup_health is not None:  # it has read the revision again if a backup is newer than the probes
+        revisions.append(facts.backup_health.revision)
+    return max(revisions, default=0) < saved
 
 
 def alarm_corrupt(facts: Facts) -> Iterator[Finding]:
