@@ -76,7 +76,7 @@ def check_same_keys(cluster: ClusterClient, *members: MemberStatus) -> None:
     def compare(read: Callable[[list[MemberStatus], int], _Digests | None]) -> _Compared | None:
         leader = cluster.leader()
         compared = [leader, *members]
-        if (digests := read(compared, min(member.revision for member in compared))) is None:
+        if (digests := read(compared, _common_revision(cluster, compared))) is None:
             return None
         differing = [
             member.name for member, own in zip(compared, digests.values, strict=True) if own != digests.values[0]
@@ -140,6 +140,13 @@ class _Compared(NamedTuple):
     differing: list[str]
     leader: str
     revision: int
+
+
+def _common_revision(cluster: ClusterClient, members: Sequence[MemberStatus]) -> int:
+    """Ask for the newest revision that all members have. The one in their probes may have been compacted since."""
+    endpoints = [member.endpoint for member in members]
+    statuses = cluster.at_each(endpoints, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
+    return min(status.header.revision for status in statuses)
 
 
 def _comparable_hashes(cluster: ClusterClient, members: Sequence[MemberStatus], revision: int) -> _Digests | None:

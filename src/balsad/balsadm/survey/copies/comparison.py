@@ -174,9 +174,10 @@ def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, 
     divergent = [
         member for member in facts.members if member.name in facts.divergent and member.name not in rival_names
     ]
-    if not divergent or (current := Current.find(search)) is None:
-        return facts
     for member in divergent:
+        # A `Current` keeps its keys. These members still get new writes, which an earlier reading would lack.
+        if (current := Current.find(search)) is None:
+            break
         rival = Rival(
             name=member.name,
             endpoint=member.endpoint,
