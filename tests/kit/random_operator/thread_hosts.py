@@ -23,7 +23,7 @@ from tests.kit.random_operator.command import Workstation
 from tests.kit.random_operator.operator import Site
 from tests.kit.random_operator.platform import FSTAB, OWN_DIRECTORIES, SERVICE, UNITS
 from tests.kit.random_operator.tasks import QUOTA_BYTES
-from tests.kit.random_operator.thread_service import ThreadService
+from tests.kit.random_operator.thread_service import ThreadService, report_thread_start_times
 from tests.kit.waiting import wait_until
 
 _RELEASES = {"3.5": LEVEL_3_5.release, "3.6": LEVEL_3_6.release, "3.7": LEVEL_3_7.release}
@@ -302,6 +302,7 @@ def prepare_sandbox(directory):
     Path(FSTAB).touch()
     shortcuts.use_small_wal_segments()
     shortcuts.reduce_idle_work()
+    report_thread_start_times()
     clock.start()
     clock.follow()
     command("ip", "link", "set", "lo", "up")

@@ -6,11 +6,15 @@ import json
 import re
 import shlex
 import threading
+import time
 from contextlib import suppress
+from unittest.mock import patch
 
 from balsad.main import run
 from balsad.server import config
 from balsad.server.env.real import real_env
+from balsad.server.observe.exposition import single
+from balsad.server.observe.process import process_families
 from balsad.server.storage import StorageError
 from balsad.testing.loop import MemberLoop
 from tests.kit.random_operator.oracle import Process
@@ -18,6 +22,18 @@ from tests.kit.random_operator.platform import UNITS, unit_files
 from tests.kit.random_operator.tasks import FATAL_AFTER_S, FATAL_VALUE
 
 _PIDS = itertools.count(10_000_000)
+_START_TIME = "process_start_time_seconds"
+_member_thread = threading.local()
+
+
+def report_thread_start_times():
+    """Make a member's metrics show when its thread was started. balsadm recognizes a restart by that time."""
+
+    def families():
+        shared = [family for family in process_families() if family.name != _START_TIME]
+        return [*shared, single(_START_TIME, "gauge", "Start time of the thread.", _member_thread.started_at)]
+
+    patch("balsad.server.observe.metrics.process_families", families).start()
 
 
 class ThreadService:
@@ -71,6 +87,7 @@ class ThreadService:
         self._thread.start()
 
     def _serve(self, loop, task):
+        _member_thread.started_at = time.time()
         asyncio.set_event_loop(loop)
         try:
             loop.run_until_complete(task)
