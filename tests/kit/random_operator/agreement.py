@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 _ELECTION_S = 10
+_NO_REPAIR = ("no repair", "")
 
 
 def check_agreement(operator, names, *, is_file_current):
@@ -17,10 +18,15 @@ def check_agreement(operator, names, *, is_file_current):
     other = _other_workstation(operator, names) if is_file_current else operator.workstation
     for pause_s in (0, _ELECTION_S):  # a member may have exited, or won an election, between the two
         time.sleep(pause_s)
-        planned = _diagnosis(operator.invoke(operator.workstation, ["recover", "--dry-run"], operator.control_member))
-        found = _diagnosis(operator.invoke(other, ["doctor"], operator.control_member))
+        recover = operator.invoke(operator.workstation, ["recover", "--dry-run"], operator.control_member)
+        doctor = operator.invoke(other, ["doctor"], operator.control_member)
+        planned, found = _diagnosis(recover), _diagnosis(doctor)
         print(f"== recover: {planned}; doctor: {found}")
         if planned == found:
+            return
+        # Only a cluster file can miss members. On a remaining member's host, their removal looks deliberate.
+        one_sees_no_fault = other is not operator.workstation and _NO_REPAIR in (planned, found)
+        if one_sees_no_fault and (_file_misses_members(recover) or _file_misses_members(doctor)):
             return
     raise AssertionError(f"recover on {operator.workstation.name} says {planned}, and doctor on {other.name} {found}")
 
@@ -41,9 +47,19 @@ def _other_workstation(operator, names):
 
 def _diagnosis(result):
     situation = result.output["result"].get("situation")
-    if situation in ("healthy", "unexplained"):  # `doctor` has more checks, and only a cluster file can miss members
-        return "no repair", ""
+    if situation in ("healthy", "unexplained"):  # `doctor` has more checks
+        return _NO_REPAIR
     return situation, _on_any_machine(_first_command(result))
+
+
+def _file_misses_members(result):
+    """Whether the advice is only to add a member again that the cluster file lists."""
+    situation, command = _diagnosis(result)
+    if situation != "removed" or not command.startswith("balsadm recover member "):
+        return False
+    return any(
+        finding["id"] == "members-missing" and "path" in finding["facts"] for finding in result.output["findings"]
+    )
 
 
 def _first_command(result):

@@ -343,7 +343,8 @@ def _hung(report: Report, situation: Situation) -> list[str]:
 def _is_final(report: Report, situation: Situation) -> bool:
     """Whether the cluster serves, and no repair applies. Each error that remains has a remedy of its own."""
     is_unexplained = situation.id is SituationId.UNEXPLAINED and report.facts.has_errors and report.facts.has_quorum
-    return situation.id is SituationId.HEALTHY or is_unexplained
+    only_lacks_members = situation.id is SituationId.REMOVED and situation.action is None and situation.offer is None
+    return situation.id is SituationId.HEALTHY or is_unexplained or only_lacks_members
 
 
 def _may_pass(report: Report, situation: Situation) -> bool:

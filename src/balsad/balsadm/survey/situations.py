@@ -245,9 +245,9 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
     Stage.LAST: (
         TableRule(
             members.healthy_or_unexplained,
-            (Id.HEALTHY, Id.UNEXPLAINED),
+            (Id.HEALTHY, Id.REMOVED, Id.UNEXPLAINED),
             "Healthy only if every member serves, no copy has writes that they lack, and no error is found",
-            "None",
+            "None; `recover member` for `members-missing`",
         ),
     ),
 }

@@ -52,6 +52,14 @@ def test_members_that_force_new_cluster_has_removed_are_reported(cluster):
         assert (state, finding["severity"], finding["facts"]["members"]) == ("edge", "error", "m2, m3")
     assert finding["remedy"] == "balsadm recover"
 
+    survivor.stop()
+    survivor.flags = []
+    survivor.write_script(cluster.initial)
+    survivor.start()
+    cluster.wait(survivor)
+    planned = balsadm("recover", "--dry-run", "--command-timeout=60s", "-w", "json")
+    assert (planned.code, planned.json["result"]["situation"]) == (1, "removed")
+
     settings = cluster.config.read_text()  # without metrics, a deliberate removal looks the same
     cluster.config.write_text(settings.replace("m1 = { ", f'm1 = {{ metrics-url = "{cluster[1].client_url}", '))
     assert status() == ("alone", [])

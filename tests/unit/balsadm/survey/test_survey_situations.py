@@ -8,7 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cli.diagnosis.doctor import say_state
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
@@ -264,3 +266,15 @@ def test_no_merge_is_advised_beside_a_second_cluster():
     first, *_ = situations(survey("up", copies=(FORKED,), rivals=(RIVAL,)), Answers())
 
     assert (first.id, first.command) == (SituationId.TWO_HISTORIES, "balsadm recover --from /saved.db")
+
+
+def test_a_dropped_member_is_one_situation_on_its_host_and_with_the_cluster_file():
+    facts = replace(survey("up"), are_copies_read=True, has_errors=True)
+    missing = Finding(id="members-missing", remedy=RecoverMember("m2", "URL").line, facts={"members": "m2, m3"})
+
+    (on_host,) = situations(replace(facts, removed_here=KnownMember(name="m2", peer_urls=("URL",))))
+    (with_file,) = situations(replace(facts, missing_members=missing))
+    (uncompared,) = situations(replace(facts, missing_members=missing, are_copies_read=False))
+
+    assert (with_file.id, with_file.command, with_file.action) == (on_host.id, on_host.command, None)
+    assert uncompared.id is SituationId.UNEXPLAINED

@@ -166,7 +166,12 @@ def healthy_or_unexplained(case: Case) -> Iterator[Situation]:
     facts = case.facts
     all_serve = facts.has_quorum and len(case.having(Condition.SERVING)) == len(facts.members)
     has_all_writes = not facts.rivals and not facts.has_missed_copies
-    if all_serve and has_all_writes and not facts.has_errors:
+    missing = facts.missing_members
+    may_rejoin = all_serve and has_all_writes and facts.are_copies_read and not facts.mislisted_members
+    if missing is not None and may_rejoin:
+        # No action is offered, because the operator may rather take them out of the cluster file.
+        yield Situation(SituationId.REMOVED, (str(missing.facts["members"]),), missing.remedy)
+    elif all_serve and has_all_writes and not facts.has_errors:
         yield Situation(SituationId.HEALTHY, names_of(facts.unverified_members))
     else:
         yield Situation(SituationId.UNEXPLAINED)
