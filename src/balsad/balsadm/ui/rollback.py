@@ -164,6 +164,8 @@ async def _write(visit: Visit) -> Page:
     if visit.form.text("name") != visit.title:
         return await asyncio.to_thread(show, visit, shown, texts("problem.other-name", name=visit.title))
     visit.visitor.plans.drop(plan_id)
+    if visit.visitor.check_write_target is not None:
+        await asyncio.to_thread(visit.visitor.check_write_target)
     conflicts = await write_steps(visit.client, shown.plan.steps)
     visit.visitor.listings.clear()
     place = link("/keys", prefix=shown.name) if shown.is_prefix else link("/key", key=shown.name)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import secrets
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
@@ -76,6 +76,8 @@ class Visitor:
         self.listings = Listings(client, pace)
         self.feeds = Feeds(client)
         self.plans = Plans()
+        self.check_write_target: Callable[[], None] | None = None
+        """Blocks, and raises Problem unless the client leads to one cluster. None in a member, which asks itself."""
         self.seen: tuple[MemberStatus, ...] = ()
         """The members as last seen, and the local time of that observation."""
         self.seen_at = ""

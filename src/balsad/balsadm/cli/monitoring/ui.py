@@ -6,15 +6,16 @@ import asyncio
 import os
 import signal
 import threading
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
-from balsad.balsadm.cluster.connection import make_client
+from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.doctor.health import recorded_members
-from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.context import Context, SilentContext
+from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.ui import Site, Visitor
 from balsad.balsadm.ui.data_source import ClusterDataSource, ClusterSamples
 from balsad.client import Client
@@ -141,22 +142,31 @@ def _site(
     if not is_open:
         operator = Visitor(client, asks_as=context.session.connection.user_name)
         operator.seen = tuple(recorded_members(context, ""))
+        operator.check_write_target = partial(_check_write_target, context, context.session.connection, client)
         return site(tabs=TABS, operator=operator, source=source)
 
     async def log_in(user: str, password: str) -> Visitor | None:
         if not user or not password:
             return None
-        own = make_client(
-            context.session.connection.of_user(user, password), asyncio.get_running_loop(), context.output.console
-        )
+        connection = context.session.connection.of_user(user, password)
+        own = make_client(connection, asyncio.get_running_loop(), context.output.console)
         own = await without_foreign_endpoints(own, context.session.connection.endpoints, context.session.recorded_id)
         try:
-            return Visitor(await own.connect(), user)
+            visitor = Visitor(await own.connect(), user)
         except AuthFailedError:
             await own.close()
             return None
+        visitor.check_write_target = partial(_check_write_target, context, connection, own)
+        return visitor
 
     return site(tabs=TABS_OF_USERS, log_in=log_in)
+
+
+def _check_write_target(context: Context, connection: Connection, client: Client) -> None:
+    """Apply the commands' rule to a visitor's client, whose endpoints may have been selected before a split."""
+    with closing(SilentContext(context)) as silent:
+        silent.session.reconnect(connection)
+        require_one_cluster(silent, client.endpoints)
 
 
 def _announce(context: Context, site: Site, base: str, *, is_open: bool) -> None:
