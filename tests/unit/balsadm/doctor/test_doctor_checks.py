@@ -390,6 +390,16 @@ def test_a_new_id_is_not_recorded_while_the_backups_are_unreadable(is_fault: boo
     assert finding.remedy == remedy
 
 
+@pytest.mark.parametrize("read_count", [0, 1, 2])
+def test_an_unreadable_hash_is_not_reported_as_corruption(read_count: int) -> None:
+    names = [member.name for member in HEALTHY.members]
+    hashes = tuple(KeyHash(member=name, revision=5, hash=1, compacted=0) for name in names[:read_count])
+    facts = replace(HEALTHY, hashes=hashes, unknown_hashes=dict.fromkeys(names[read_count:], Unknown("timed out")))
+
+    assert diagnose(facts) == []
+    assert [member.name for member in facts.unverified_members] == names[read_count:]
+
+
 def test_a_failed_hash_blocks_a_rebuild_only_if_another_serving_member_has_one() -> None:
     hashes = (KeyHash(member="etcd01", revision=5, hash=1, compacted=0),)
     facts = replace(HEALTHY, hashes=hashes, unknown_hashes={"etcd02": Unknown("timed out")})
