@@ -25,7 +25,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.logs.member_log import say_diagnoses
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, say_diagnoses
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -137,13 +137,7 @@ class _Terminal:
 
     def hand_over(self, report: Report, situation: Situation, *, has_failed: bool) -> None:
         """Print the complete command for each answer."""
-        diagnoses = [
-            diagnosis
-            for diagnosis in report.facts.diagnoses
-            if diagnosis.member in situation.members or (has_failed and not situation.members)
-            if has_failed or (diagnosis.log_line and not situation.question)
-            if situation.id is not SituationId.CLONE  # its log shows only symptoms, and their advice leads away
-        ]
+        diagnoses = [item for item in report.facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
         say_diagnoses(self.output, diagnoses, has_way_out=not has_failed or bool(situation.otherwise))
         if has_failed:
             logs = [member.host.log_command for member in report.facts.members if member.name in situation.members]
@@ -184,3 +178,13 @@ class _Terminal:
             self.output.say("recover.never-written")
         if has_changed:
             say_backups(self.context, self._began)
+
+
+def _explains(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
+    """Whether to show a member's diagnosis with this situation. `has_failed`: its repair has been tried."""
+    if situation.id is SituationId.CLONE:  # its log shows only symptoms, and their advice leads away
+        return False
+    is_involved = diagnosis.member in situation.members
+    if has_failed:
+        return is_involved or not situation.members
+    return is_involved and bool(diagnosis.log_line) and not situation.question
