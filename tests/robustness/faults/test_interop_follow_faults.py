@@ -205,6 +205,11 @@ def reach(target: Path) -> int:
     return int(changes[0]["last"]) if changes else 0
 
 
+def listed_ranges(followers: Followers) -> list[dict]:
+    timelines = balsadm("-w", "json", "backup", "list", "--target", followers.target).json["result"]["timelines"]
+    return [span for timeline in timelines for span in timeline["ranges"]]
+
+
 def check_moments(followers: Followers, writes: list[Write], gaps: list[range], chance: random.Random) -> None:
     """Keys at random revisions are those that were written."""
     first = min(backup.manifest.revision for backup in Archive(DirectoryTarget(str(followers.target))).backups())
@@ -214,7 +219,9 @@ def check_moments(followers: Followers, writes: list[Write], gaps: list[range], 
             continue
         place = followers.folder / f"at-{wanted}"
         done = balsadm("-w", "json", "restore", "--at", wanted, "--target", followers.target, "--to-dir", place)
-        if done.code and (refusal := done.json["findings"][0])["id"] == "users-uncertain":
+        if done.code and (refusal := done.json["findings"][0])["id"] in ("users-uncertain", "users-not-stored"):
+            # Users can change again before a full backup succeeds. The list must not offer such a revision.
+            assert not any(span["first"] <= wanted <= span["last"] for span in listed_ranges(followers))
             done = balsadm(*shlex.split(refusal["facts"]["command"])[1:])
         assert done.code == 0, done.error
         check_keys(place, writes, wanted)
