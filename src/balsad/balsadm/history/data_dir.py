@@ -8,11 +8,11 @@ from __future__ import annotations
 import fcntl
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
@@ -27,7 +27,8 @@ def member_dir(path: str) -> str | None:
     """The directory that contains `snap` and `wal`; None if the path is no data dir."""
     if os.path.isdir(below := os.path.join(path, "member")):
         return below
-    return path if os.path.isfile(os.path.join(path, "snap", "db")) else None
+    has_both_directories = all(os.path.isdir(os.path.join(path, name)) for name in ("snap", "wal"))
+    return path if has_both_directories or os.path.isfile(os.path.join(path, "snap", "db")) else None
 
 
 def refuse_special_files(path: str) -> None:
@@ -77,10 +78,11 @@ def log_beside(db_file: str) -> tuple[str, int]:
 
 
 @contextmanager
-def db_of_data_dir(path: str, name: str = "") -> Iterator[str]:
+def db_of_data_dir(path: str, name: str = "", *, allows_loss: bool = False) -> Iterator[str]:
     """A db file with everything that a stopped member has; `name` is what the user called it. Raises Problem."""
-    from balsad.balsadm.history.salvage import salvage_all
+    from balsad.balsadm.history.salvage import salvage, salvage_all
 
+    build = salvage if allows_loss else salvage_all
     refuse_running(path)
     member = member_dir(path) or path
     with scratch_dir(os.environ, "restores") as scratch:
@@ -88,13 +90,26 @@ def db_of_data_dir(path: str, name: str = "") -> Iterator[str]:
         os.mkdir(data_dir)
         os.symlink(os.path.abspath(member), os.path.join(data_dir, "member"))
         try:
-            salvage_all(data_dir, os.path.join(scratch, "work"), db)
+            build(data_dir, os.path.join(scratch, "work"), db)
         except Problem as problem:
             if problem.id == "does-not-restore":
                 problem.facts.update(
                     member=name or path, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", "")
                 )
             raise
+        yield db
+
+
+@contextmanager
+def readable_part(path: str) -> Iterator[str]:
+    """A db file with what is intact of a damaged data dir; its own db file if no salvage is possible. Raises Problem.
+
+    `recover` finds lost keys in that part, so `diff` and a merge must see it too.
+    """
+    db = os.path.join(member_dir(path) or path, "snap", "db")
+    with ExitStack() as files:
+        with ignored("does-not-restore"):
+            db = files.enter_context(db_of_data_dir(path, allows_loss=True))
         yield db
 
 

@@ -31,7 +31,7 @@ from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, lo
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
-from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead
+from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead, member_dir, readable_part, refuse_running
 from balsad.balsadm.history.kinds import DEFINITIONS
 from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.moments import is_unchanged, revisions_at
@@ -183,8 +183,8 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
     if not os.path.isdir(path):
         check_hash(path, path)
         report_log_beside(sources, path)
-    else:
-        FileState(path).close()  # refuses a data dir that is in use
+    elif member_dir(path) is not None:
+        refuse_running(path)
         if (count := log_ahead(path)) != 0:
             try:
                 path = files.enter_context(db_of_data_dir(path))
@@ -193,6 +193,8 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
             except Problem as problem:
                 sources.output.note("past.log-ahead", path=path)
                 defect = problem
+                if problem.id == "does-not-restore":
+                    path = files.enter_context(readable_part(path))
     state = files.enter_context(closing(FileState(path, revision)))
     state.defect = defect
     return state

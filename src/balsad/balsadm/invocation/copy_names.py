@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history import State
-from balsad.balsadm.history.data_dir import member_dir
+from balsad.balsadm.history.data_dir import member_dir, readable_part
 from balsad.balsadm.history.points import BACKUP, FILE, open_state
 from balsad.balsadm.history.sources import OpenedSource, Sources, opened_source
 
@@ -41,7 +41,7 @@ def open_point(sources: Sources, when: str, about: bytes) -> Iterator[State]:
 def opened_copy(
     sources: Sources, name: str, when: str = "", *, needs_users: bool = True, needs_log: bool = True
 ) -> Iterator[OpenedSource]:
-    """Like `opened_source`. Without `needs_log`, the db file stands for a directory whose log cannot be applied."""
+    """Like `opened_source`. Without `needs_log`, a damaged directory is used as far as it is intact."""
 
     @contextmanager
     def open_local(sources: Sources, local: str) -> Iterator[OpenedSource]:
@@ -56,7 +56,7 @@ def opened_copy(
                     if member == path and "/" in name:
                         problem.suggest(command_line("balsadm", "restore", f"{name}/snap/db", "--dry-run"))
                     raise
-                source = files.enter_context(opened_source(sources, f"{FILE}{member}/snap/db"))
+                source = OpenedSource(files.enter_context(readable_part(path)), path, path)
                 sources.output.find("log-not-applied", about=name)
             if local != name and local.startswith(FILE):
                 source = replace(source, name=name, description=name)
