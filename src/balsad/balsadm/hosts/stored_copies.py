@@ -82,7 +82,7 @@ class Skipped(NamedTuple):
 @dataclass(frozen=True, slots=True)
 class HostListing:
     directories: tuple[StoredFile, ...] = ()
-    """Those that contain `snap/db`, other than the member's own. As in `snapshots`, the newest trusted one is first."""
+    """Those with a db file or a WAL, but not the member's own. As in `snapshots`, the newest trusted one is first."""
     snapshots: tuple[StoredFile, ...] = ()
     """By their content. The db file of a directory whose other files cannot be used is one too."""
     has_backup_job: bool = False
@@ -108,7 +108,7 @@ def list_copies(host: MemberHost) -> HostListing:
     listed = _run(host, _PLACE_S, "list_copies")
     began_at = float(max((record.first for record in listed["began"]), default=0))
     oldest_at = min((float(record.first) for record in listed["own"]), default=None)
-    directories = [replace(db, path=db.path.removesuffix("/snap/db")) for db in _files(listed["directory"])]
+    directories = [replace(db, path=db.path.rpartition("/snap")[0]) for db in _files(listed["directory"])]
     directories, files = _in_turns(directories), select_files(_files(listed["file"]), began_at or oldest_at)
     selected = [*directories[:_DIRECTORIES_MAX], *files[:_EXAMINED_MAX]]
     surplus = [*directories[_DIRECTORIES_MAX:], *filter(_is_likely, files[_EXAMINED_MAX:])]

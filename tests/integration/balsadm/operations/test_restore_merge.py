@@ -171,8 +171,21 @@ def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeyp
         assert balsadm("recover", "--yes").code == 0
 
 
-@pytest.mark.parametrize("kept_in", ["wal", "db"])
-def test_a_key_in_only_one_file_of_a_replaced_directory_is_reported(tmp_path, monkeypatch, kept_in):
+def cut_last_record(member):
+    (segment,) = member.glob("wal/*.wal")
+    os.truncate(segment, segment.read_bytes().index(b"last value"))
+
+
+DAMAGE = {
+    "none": lambda member: None,
+    "WAL cut": cut_last_record,
+    "db deleted": lambda member: (member / "snap/db").unlink(),
+    "db zeroed": lambda member: (member / "snap/db").write_bytes(bytes(32768)),
+}
+
+
+@pytest.mark.parametrize("damage", DAMAGE)
+def test_a_key_that_is_only_in_the_wal_of_a_replaced_directory_is_found_and_merged(tmp_path, monkeypatch, damage):
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
         old = tmp_path / "m1.bak/member"
         for key in (*(f"/shared/{number}" for number in range(10)), "/heartbeat"):
@@ -180,24 +193,46 @@ def test_a_key_in_only_one_file_of_a_replaced_directory_is_reported(tmp_path, mo
         copy_data(cluster, tmp_path / "earlier")
         cluster.put("/heartbeat", "2")
         copy_data(cluster, tmp_path / "last-commit")
-        for key in ("/lost", *["/heartbeat"] * 10):
-            cluster.put(key, "3")
+        cluster.put("/lost", "1")
+        cluster.put("/heartbeat", "last value")
         swap_data(cluster, aside=old.parent, back=tmp_path / "earlier")
-        if kept_in == "wal":  # as after a crash
-            shutil.copyfile(tmp_path / "last-commit/member/snap/db", old / "snap/db")
-        else:
-            shutil.rmtree(old / "wal")
+        shutil.copyfile(tmp_path / "last-commit/member/snap/db", old / "snap/db")  # as after a crash
         shutil.rmtree(tmp_path / "last-commit")
-        for path in old.glob("*/*"):  # hosts report whole seconds, and the file times must give no sign
+        DAMAGE[damage](old)
+        for path in old.rglob("*"):  # hosts report whole seconds, and the file times must give no sign
             os.utime(path, (time.time() + 2,) * 2)
         with connected(cluster) as client:
             revisions = [client.kv.put(key, "newer").header.revision for key in ("ready", "/heartbeat") * 30]
             client.kv.compact(revisions[-1], physical=True)
 
             assert balsadm("recover", "--yes").code == 1
+            assert "/lost" in balsadm("diff", "/", "--from", old).out
             assert balsadm("restore", old, "--merge", "--yes").code == 0
             assert "/lost" in stored(client)
             assert balsadm("recover", "--yes").code == 0
+
+
+def test_damaged_copies_of_the_clusters_past_are_named_without_an_alarm(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        for key in (*(f"/shared/{number}" for number in range(10)), "/jobs/1", "/heartbeat"):
+            cluster.put(key, "1")
+        copy_data(cluster, *(tmp_path / name for name in ("no-wal", "no-db", "neither")))
+        for name in ("no-wal", "neither"):
+            shutil.rmtree(tmp_path / name / "member/wal")
+        for name in ("no-db", "neither"):
+            os.truncate(tmp_path / name / "member/snap/db", 0)
+        for path in tmp_path.glob("n*/member/snap/db"):  # hosts report whole seconds
+            os.utime(path, (time.time() + 2,) * 2)
+        with connected(cluster) as client:
+            client.kv.delete("/jobs/1")
+            client.kv.compact(client.kv.put("/heartbeat", "2").header.revision, physical=True)
+
+        checked = balsadm("recover")
+
+    printed = checked.out + checked.error
+    assert checked.code == 0, printed
+    for expected in ("no-wal/member has 1 key(s): /jobs/", "no-wal/member/wal (", "neither/member ("):
+        assert expected in printed
 
 
 def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):

@@ -10,7 +10,8 @@ from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import describe_keys, group_keys
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.copies.model import DataCopy, Relation
+from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts
 
 _PREFIXES_MAX: Final = 20
@@ -25,6 +26,7 @@ def show_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
     else:
         _say_superseded(output, facts.copies, current)
     _note_users(output, [copy for copy in facts.copies if copy not in choices])
+    _note_doubts(output, [copy for copy in facts.copies if copy.kind is CopyKind.DIRECTORY and not copy.is_settled])
     for name, count in facts.discarded_writes.items():
         output.note("copy.discarded", name=name, count=count)
     for copy in facts.copies:
@@ -119,6 +121,19 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
             output.note("copy.users", name=copy.name, count=count)
     if uncompared:
         output.note("copy.users-unknown", names=", ".join(uncompared))
+
+
+def _note_doubts(output: Output, directories: Sequence[DataCopy]) -> None:
+    """Name what old directories may have lost, although nothing proves it. Only the operator knows of a swap."""
+    for copy in directories:
+        if copy.relation is not Relation.CONTAINED or copy.comparison is None or copy.continued_by:
+            continue
+        theirs = copy.comparison.theirs
+        own = [*theirs.own, *theirs.own_v2]
+        if own and not may_have_only_expired_keys(theirs):
+            output.note("copy.unproven", name=copy.name, count=len(own), prefixes=describe_keys(own))
+        if copy.has_db_only:
+            output.note("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
 
 
 def _say_superseded(output: Output, copies: Sequence[DataCopy], current: str) -> None:

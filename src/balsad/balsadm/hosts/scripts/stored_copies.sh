@@ -108,8 +108,12 @@ directories_below() {
         fi
         for path in "$root"$pattern; do
             # shellcheck disable=SC3013 # dash and BusyBox have -ef
-            if [ -f "$path/snap/db" ] && [ ! "$path" -ef "$data_dir/member" ]; then
+            if [ ! -d "$path/snap" ] || [ "$path" -ef "$data_dir/member" ]; then
+                continue
+            elif [ -f "$path/snap/db" ]; then
                 print_file directory "$path/snap/db"
+            elif [ ! -e "$path/snap/db" ] && [ -d "$path/wal" ]; then # the time of `snap` is that of the deletion
+                print_file directory "$path/snap"
             fi
         done
     done

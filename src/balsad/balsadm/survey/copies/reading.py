@@ -10,12 +10,14 @@ A *bump* is the amount by which a restore has raised the revision without any wr
 from __future__ import annotations
 
 import posixpath
+import time
 import zlib
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.data_dir import db_of_data_dir
 from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -23,13 +25,16 @@ from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
+from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_stored
+from balsad.balsadm.survey.member_files.remote_db import UnreadableDb
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.stored_keys import (
     read_snapshot_keys,
     salvage_directory_keys,
     salvage_member_keys,
 )
+from balsad.balsadm.survey.table.copy_order import is_leftover
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +74,15 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
     Returns None for the file of another cluster, which lists no member at one of the addresses `peers`.
     """
     db_path = file.path if kind is CopyKind.SNAPSHOT else f"{file.path}/snap/db"
-    position = read_stored(host, db_path)
+    try:
+        position = read_stored(host, db_path)
+        if kind is CopyKind.DIRECTORY and not position.has_db:
+            raise UnreadableDb(db_path, "its db file is missing or empty")
+    except UnreadableDb as damage:
+        copy = DataCopy(kind=kind, name=file.path, written_at=file.written_at)
+        if kind is CopyKind.SNAPSHOT or is_leftover(copy, time.time()):
+            raise
+        return _of_rebuilt_directory(host, file, peers, damage)
     if peers.isdisjoint(peer_addresses(position.members)):
         return None
     if kind is CopyKind.SNAPSHOT and position.db_reason:
@@ -86,6 +99,29 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         owner=file.owner,
     )
     return ReadCopy(copy, host, position, sample, db_path, has_unread_log=kind is CopyKind.DIRECTORY)
+
+
+def _of_rebuilt_directory(host: MemberHost, file: StoredFile, peers: set[str], damage: UnreadableDb) -> ReadCopy | None:
+    """`of_file` for a directory whose db file must be rebuilt from its log. Raises `damage` if that loses a write.
+
+    Such damage is the usual reason to move a directory aside, and to go back to older data.
+    """
+    with ignored("does-not-restore"), fetched(host.ssh, file.path) as member, db_of_data_dir(member) as db_path:
+        position = read_rebuilt(host.name, db_path, f"{member}/wal", str(damage.facts["reason"]))
+        if peers.isdisjoint(peer_addresses(position.members)):
+            return None
+        sample = read_sample(replace(host, ssh=""), db_path)
+        copy = replace(
+            _describe(CopyKind.DIRECTORY, host, file.path, position),
+            is_damaged=True,
+            written_at=file.written_at,
+            mark=_mark(position, sample),
+            is_trusted=file.is_trusted,
+            owner=file.owner,
+        )
+        has_v2 = _mentions_v2_keys(host, file.path, position)
+        return ReadCopy(copy, host, position, sample, f"{file.path}/snap/db", may_have_v2_keys=has_v2)
+    raise damage
 
 
 def with_log(directory: ReadCopy) -> ReadCopy:

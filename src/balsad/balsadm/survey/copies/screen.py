@@ -98,9 +98,8 @@ def _may_have_been_replaced(copy: DataCopy, screening: Screening, current: Curre
 
 def _find_precaution(copy: DataCopy, screening: Screening, now: float) -> Sign | None:
     """Return a reason to compare a copy although nothing suggests a lost write."""
-    needs_salvage = copy.is_damaged and not copy.has_db_only
-    if needs_salvage or is_leftover(copy, now):
-        return None  # a mere precaution is not worth a salvage, or the transfer of a file that is over a week old
+    if is_leftover(copy, now):
+        return None  # a mere precaution is not worth the transfer of a file that is over a week old
     if copy.kind is CopyKind.DIRECTORY:
         return Sign.SET_ASIDE
     if copy.kind is CopyKind.SNAPSHOT and screening.has_failed_lookup:  # it has no log to make up for that

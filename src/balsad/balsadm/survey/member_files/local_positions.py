@@ -33,6 +33,15 @@ def read_copy(name: str, data_dir: str) -> DataPosition:
     return read_local_log(real_env().disk, name, place.wal, db)
 
 
+def read_rebuilt(name: str, db_path: str, wal_dir: str, db_reason: str) -> DataPosition:
+    """The position of a log whose own db file is unreadable. `db_path` is a salvaged one that has all its entries."""
+    disk = real_env().disk
+    with open_view(db_path) as view:
+        db = read_db_state(view)
+    stored = replace(db.stored, index=read_log_end(disk, name, wal_dir).index)  # a salvage renumbers the entries
+    return read_local_log(disk, name, wal_dir, replace(db, stored=stored, reason=db_reason))
+
+
 def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
     """What a log shows without its db file."""
     return read_local_log(disk, name, wal_dir, DbState())
