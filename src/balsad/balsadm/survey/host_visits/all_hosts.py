@@ -56,7 +56,10 @@ def visit_hosts(
     examiner = HostExaminer(texts=sources.output.text, depth=depth, facts=facts, data_check=data_check)
     with surveying_once():  # caches what is installed on each host
         results = on_all(selected, lambda member: _visit(session, examiner, member, new_addresses))
-    visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
+        visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
+        for member in selected:
+            if "ssh" in session.connection.host_settings(member.name) and _has_led_to_clone(member, visits):
+                visits[member.name] = _visit(session, examiner, member, new_addresses, is_misnamed=True)
 
     closed_ports = on_all(cut_off, lambda member: closed_peer_port(member, visits))
     for member, obstacle in zip(cut_off, closed_ports, strict=True):
@@ -65,12 +68,27 @@ def visit_hosts(
     return {member.name: with_skipped_entries(sources, member, visits[member.name]) for member in selected}
 
 
+def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, Visit]) -> bool:
+    """Whether the member is listed with the name of a server on a copy of its data, and was not found by that name."""
+    server = visits[member.name].installation.server
+    if server is not None and set(server.peer_urls).intersection(member.peer_urls):
+        return False
+    clones = [visit.evidence for visit in visits.values() if visit.evidence.data_of == member.id]
+    return any(clone.installed_name == member.name for clone in clones)
+
+
 def _visit(
-    session: ClusterSession, examiner: HostExaminer, member: MemberFacts, new_addresses: Mapping[str, str]
+    session: ClusterSession,
+    examiner: HostExaminer,
+    member: MemberFacts,
+    new_addresses: Mapping[str, str],
+    *,
+    is_misnamed: bool = False,
 ) -> Visit:
-    """Determine where a member's host is, and examine it."""
+    """Determine where a member's host is, and examine it. `is_misnamed`: its name selects another host's settings."""
     name, facts = _recorded_name(session, member), examiner.facts
-    settings = session.connection.host_settings(name)
+    host_name = _recorded_name(session, replace(member, name=member.id)) if is_misnamed else name
+    settings = session.connection.host_settings(host_name)
     new_address = new_addresses.get(name)
     # Rivals are servers that should be members of this cluster, but have a history of their own.
     is_one_of_several_clusters = len(facts.members) == 1 and bool(facts.rivals)
