@@ -85,7 +85,7 @@ def test_the_printed_commands_end_an_outage(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed}", tmp_path, 900, body=PROGRAM)
 
 
-@pytest.mark.parametrize("seed", cases(BOTCHED_SEEDS, in_ci=(9, 14)))
+@pytest.mark.parametrize("seed", cases(BOTCHED_SEEDS, in_ci=(9, 14, 52)))
 def test_recover_keeps_the_most_writes_after_a_fix_by_hand(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed},botched", tmp_path, 900, body=PROGRAM)
 
