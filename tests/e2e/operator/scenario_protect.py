@@ -173,8 +173,12 @@ def mistakes(cluster):
         host.write("/etc/balsad/clusters.toml", host.run("cat /etc/balsad/clusters.toml") + CHANNEL)
         output = on_host(host, "protect --copy /srv/second --encrypt --yes")
         assert "protect-no-alerts" not in findings(output) and "test" in host.run("cat /srv/alerts")
-        host.run(f"sed -i 1s/age/AGE/ /srv/second/{output['result']['targets'][1]['backup']}/part-0001")
+        part = f"/srv/second/{output['result']['targets'][1]['backup']}/part-0001"
+        host.run(f"sed -i 1s/age/AGE/ {part}")
         assert "job-restarted" in findings(on_host(host, "protect"))
+        assert findings(on_host(host, "status")) == {"backup-copy-failing"}  # until the file is read intact
+        host.run(f"sed -i 1s/AGE/age/ {part}")
+        on_host(host, "backup verify --all --target /srv/second")
         output = on_host(other, f"protect --target {url} {login} --yes", variables=keys)["result"]
         assert [(own["encrypted"], own["standby"]) for own in output["targets"]] == [(True, True), (True, False)]
         other.run(f"{BALSADM} guard install --remove")
