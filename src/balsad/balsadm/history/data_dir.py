@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
@@ -78,11 +78,10 @@ def log_beside(db_file: str) -> tuple[str, int]:
 
 
 @contextmanager
-def db_of_data_dir(path: str, name: str = "", *, allows_loss: bool = False) -> Iterator[str]:
+def db_of_data_dir(path: str, name: str = "", *, may_lack_end: bool = False) -> Iterator[str]:
     """A db file with everything that a stopped member has; `name` is what the user called it. Raises Problem."""
-    from balsad.balsadm.history.salvage import salvage, salvage_all
+    from balsad.balsadm.history.salvage import salvage_all
 
-    build = salvage if allows_loss else salvage_all
     refuse_running(path)
     member = member_dir(path) or path
     with scratch_dir(os.environ, "restores") as scratch:
@@ -90,7 +89,7 @@ def db_of_data_dir(path: str, name: str = "", *, allows_loss: bool = False) -> I
         os.mkdir(data_dir)
         os.symlink(os.path.abspath(member), os.path.join(data_dir, "member"))
         try:
-            build(data_dir, os.path.join(scratch, "work"), db)
+            salvage_all(data_dir, os.path.join(scratch, "work"), db, may_lack_end=may_lack_end)
         except Problem as problem:
             if problem.id == "does-not-restore":
                 problem.facts.update(
@@ -102,15 +101,25 @@ def db_of_data_dir(path: str, name: str = "", *, allows_loss: bool = False) -> I
 
 @contextmanager
 def readable_part(path: str) -> Iterator[str]:
-    """A db file with what is intact of a damaged data dir; its own db file if no salvage is possible. Raises Problem.
+    """A db file with a data dir's writes up to the damage in its log, or else its own db file. Raises Problem.
 
-    `recover` finds lost keys in that part, so `diff` and a merge must see it too.
+    `recover` finds lost keys in that part, so `diff` and a merge must see it too. A salvage with holes is not used:
+    they expose overwritten and deleted keys.
     """
-    db = os.path.join(member_dir(path) or path, "snap", "db")
     with ExitStack() as files:
-        with ignored("does-not-restore"):
-            db = files.enter_context(db_of_data_dir(path, allows_loss=True))
+        try:
+            db = files.enter_context(db_of_data_dir(path, may_lack_end=True))
+        except Problem as problem:
+            if problem.id != "does-not-restore" or (own := db_file_in(path)) is None:
+                raise
+            db = own
         yield db
+
+
+def db_file_in(path: str) -> str | None:
+    """The db file of a data dir; None if it is missing or empty."""
+    db = os.path.join(member_dir(path) or path, "snap", "db")
+    return db if os.path.isfile(db) and os.path.getsize(db) else None
 
 
 def data_dir_of(db: str) -> str | None:

@@ -99,6 +99,12 @@ class Salvaged:
     is_checked: bool = False
     """Whether the log confirms the whole result, so that `loss` is everything that it lacks."""
 
+    @property
+    def has_holes(self) -> bool:
+        """Whether it lacks more than the last writes, so that the member was never in this state."""
+        has_skipped_write = any(index <= self.index for index in self.loss.unapplied)
+        return has_skipped_write or bool(self.loss.revisions or self.loss.buckets)
+
 
 @dataclass(frozen=True, slots=True)
 class _Base:
@@ -182,10 +188,10 @@ def _reading(disk: ScanDisk, text_id: str, size_bytes: int) -> Iterator[None]:
             disk.reads.restart(int)
 
 
-def salvage_all(data_dir: str, scratch: str, path: str) -> Salvaged:
-    """Like `salvage`, but raises Problem if anything would be lost."""
+def salvage_all(data_dir: str, scratch: str, path: str, *, may_lack_end: bool = False) -> Salvaged:
+    """Like `salvage`, but raises Problem if anything would be lost; with `may_lack_end`, more than the last writes."""
     result = salvage(data_dir, scratch, path)
-    if result.loss:
+    if result.has_holes or (result.loss and not may_lack_end):
         os.unlink(path)
         reason = "; ".join(result.damage[:3]) or "log entries are missing"
         raise Problem("does-not-restore", code=REFUSED, member=data_dir, reason=reason)

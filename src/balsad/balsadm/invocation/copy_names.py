@@ -19,7 +19,7 @@ from typing import Final, TypeVar
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history import State
-from balsad.balsadm.history.data_dir import member_dir, readable_part
+from balsad.balsadm.history.data_dir import db_file_in, member_dir, readable_part
 from balsad.balsadm.history.points import BACKUP, FILE, open_state
 from balsad.balsadm.history.sources import OpenedSource, Sources, opened_source
 
@@ -53,7 +53,7 @@ def opened_copy(
                 if problem.id != "does-not-restore" or (member := member_dir(path)) is None:
                     raise
                 if needs_log:
-                    if member == path and "/" in name:
+                    if member == path and "/" in name and db_file_in(path):
                         problem.suggest(command_line("balsadm", "restore", f"{name}/snap/db", "--dry-run"))
                     raise
                 source = OpenedSource(files.enter_context(readable_part(path)), path, path)
