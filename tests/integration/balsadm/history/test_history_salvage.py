@@ -13,15 +13,21 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import FileState
+from balsad.balsadm.history.data_dir import readable_part
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
+from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import membership_in
+from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.stored_keys import read_member_keys, read_served_keys
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
-from balsad.server.storage import Backend, schema
+from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
+from balsad.server.raft.messages import Entry, EntryType, HardState
+from balsad.server.storage import Backend, Wal, WalOptions, WalSnapshot, schema
+from balsad.server.storage.wal import NO_SYNC
 from tests.kit.balsadm.damage import PAGE_BYTES, flip_byte, zero_pages
 
 KEYS = [b"/k/%03d" % number for number in range(40)]
@@ -166,6 +172,28 @@ def test_a_broken_leaf_loses_only_the_reported_revisions(restored: Path) -> None
     # Freed pages may still hold some rows of the broken one, depending on when the member committed.
     assert KEYS[20] in set(KEYS) - set(keys) <= set(KEYS[first - 2 : last - 1])
     assert last - first < 10
+
+
+def test_a_merge_gets_no_salvage_with_holes(restored: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(restored.parent / "state"))
+    zero_pages(restored / DB, KEYS[20])
+    with readable_part(str(restored)) as db, pytest.raises(Problem):
+        verify_source(db, "copy")
+
+
+def test_uncommitted_writes_of_a_rebuilt_db_count_as_unapplied(data: Path) -> None:
+    wal_dir, put = str(data / "member/wal"), InternalRaftRequest(put={"key": b"/late"}).SerializeToString()
+    wal, replay = Wal.open_and_read(RealDisk(), wal_dir, WalSnapshot(), WalOptions(sync=NO_SYNC))
+    last = replay.entries[-1]
+    with closing(wal):
+        wal.save(HardState(last.term, 0, last.index), [Entry(EntryType.NORMAL, last.term, last.index + 1, put)])
+    (data / DB).unlink()
+    salvaged(data)
+
+    position = read_rebuilt("m1", str(data.parent / "out.db"), wal_dir, "missing")
+
+    assert position.unapplied_indexes == [last.index + 1]
+    assert (position.db_revision, position.revision) == (len(KEYS) + 1, len(KEYS) + 2)
 
 
 def test_leaves_below_a_broken_branch_are_found(restored: Path) -> None:

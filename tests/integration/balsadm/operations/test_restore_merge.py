@@ -221,7 +221,7 @@ def test_damaged_copies_of_the_clusters_past_are_named_without_an_alarm(tmp_path
             shutil.rmtree(tmp_path / name / "member/wal")
         for name in ("no-db", "neither"):
             os.truncate(tmp_path / name / "member/snap/db", 0)
-        for path in tmp_path.glob("n*/member/snap/db"):  # hosts report whole seconds
+        for path in tmp_path.glob("n*/member/*/*"):  # hosts report whole seconds
             os.utime(path, (time.time() + 2,) * 2)
         with connected(cluster) as client:
             client.kv.delete("/jobs/1")

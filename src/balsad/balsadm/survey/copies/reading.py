@@ -14,14 +14,17 @@ import time
 import zlib
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.data_dir import db_of_data_dir
 from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
+from balsad.balsadm.hosts.files import file_size
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
@@ -35,6 +38,7 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_member_keys,
 )
 from balsad.balsadm.survey.table.copy_order import is_leftover
+from balsad.server.storage.wal.segments import segment_name
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,15 +110,18 @@ def _of_rebuilt_directory(host: MemberHost, file: StoredFile, peers: set[str], d
 
     Such damage is the usual reason to move a directory aside, and to go back to older data.
     """
+    if not file_size(machine_of(host), f"{file.path}/wal/{segment_name(0, 0)}"):  # the first entries were purged
+        raise damage
     with ignored("does-not-restore"), fetched(host.ssh, file.path) as member, db_of_data_dir(member) as db_path:
         position = read_rebuilt(host.name, db_path, f"{member}/wal", str(damage.facts["reason"]))
         if peers.isdisjoint(peer_addresses(position.members)):
             return None
-        sample = read_sample(replace(host, ssh=""), db_path)
+        sample = read_sample(replace(host, ssh=""), db_path).until(position.db_revision)
         copy = replace(
             _describe(CopyKind.DIRECTORY, host, file.path, position),
             is_damaged=True,
-            written_at=file.written_at,
+            # The time of its db file is that of the damage.
+            written_at=max((segment.stat().st_mtime for segment in Path(member).glob("wal/*.wal")), default=None),
             mark=_mark(position, sample),
             is_trusted=file.is_trusted,
             owner=file.owner,

@@ -34,12 +34,17 @@ def read_copy(name: str, data_dir: str) -> DataPosition:
 
 
 def read_rebuilt(name: str, db_path: str, wal_dir: str, db_reason: str) -> DataPosition:
-    """The position of a log whose own db file is unreadable. `db_path` is a salvaged one that has all its entries."""
+    """The position of a log whose own db file is unreadable. `db_path` is a salvaged one that has all its entries.
+
+    Those after the commit index count as unapplied, as they would have been: a later leader may have rejected them.
+    """
     disk = real_env().disk
     with open_view(db_path) as view:
         db = read_db_state(view)
-    stored = replace(db.stored, index=read_log_end(disk, name, wal_dir).index)  # a salvage renumbers the entries
-    return read_local_log(disk, name, wal_dir, replace(db, stored=stored, reason=db_reason))
+    log = read_log_end(disk, name, wal_dir)
+    committed_revision = max(1, db.revision - sum(index > log.commit for index in log.writes))  # a lower bound
+    committed = replace(db, revision=committed_revision, stored=replace(db.stored, index=log.commit), reason=db_reason)
+    return replace(read_local_log(disk, name, wal_dir, committed), revision=db.revision)
 
 
 def read_log_end(disk: Disk, name: str, wal_dir: str) -> DataPosition:
