@@ -8,7 +8,13 @@ import time
 TIMEOUT_S = 120.0
 """The deadline that guards against hangs. It suits a heavily loaded machine, and a passing test never reaches it.
 
-A literal deadline belongs only where it is expected to expire: as a test's subject, or in one attempt of several.
+A literal deadline belongs only where it is expected to expire, as a test's subject or in a quick probe.
+"""
+ATTEMPT_S = 20.0
+"""The deadline of one attempt of several, for a call that may never be answered.
+
+etcd has no timeout for a membership change or a leader transfer that Raft dropped. An attempt that timed out may
+still have taken effect, so its repeat must tolerate that.
 """
 _PAUSE_MAX_S = 1.0
 

@@ -39,7 +39,7 @@ from balsad.errors import RequestError
 from balsad.server.storage import schema
 from balsad.server.storage.bolt.db import Database
 from tests.kit.balsadm.backup_kit import back_up
-from tests.kit.waiting import TIMEOUT_S, wait_until
+from tests.kit.waiting import ATTEMPT_S, wait_until
 
 QUICK = Timings(
     segment_s=0.05,
@@ -77,7 +77,7 @@ class Archiving:
         loop = SmallLoop()
         client = self._connect(loop)
         try:
-            cluster_id = loop.run(client.cluster.members(linearizable=False, timeout=TIMEOUT_S)).header.cluster_id
+            cluster_id = loop.run(client.cluster.members(linearizable=False, timeout=ATTEMPT_S)).header.cluster_id
             changes = {"cluster": self.options.cluster, "cluster_id": f"{cluster_id:x}", "prove": False}
             addresses = addresses_of(self._endpoints)
             return back_up(self._endpoints, self.target, self._spool, self._now, addresses=addresses, **changes)

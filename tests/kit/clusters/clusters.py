@@ -106,7 +106,12 @@ class Cluster:
         old_id = self.id_of(name)
         if killed:
             self.members[name].kill()
-        self.until(f"{name} may go", lambda: "removed" in self.ctl("member", "remove", old_id, at=others[0]))
+
+        def is_removed() -> bool:
+            output = self.ctl("member", "remove", old_id, at=others[0], check=False)
+            return "removed from cluster" in output or "member not found" in output
+
+        self.until(f"{name} may go", is_removed)
         self.members.pop(name).kill()
         self.add(name, program, *flags)
         self.wait_healthy(name)

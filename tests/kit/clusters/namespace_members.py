@@ -26,7 +26,7 @@ from tests.kit.clusters.settling import wait_until_settled
 from tests.kit.hosts.network import Network
 from tests.kit.processes.fork_server import launch
 from tests.kit.processes.servers import clean_environment, fetch, log_tail, member_flags
-from tests.kit.waiting import wait_until
+from tests.kit.waiting import ATTEMPT_S, wait_until
 
 # Shorter than in other test clusters: these tests cause elections on purpose, and must pass with any number of them.
 HEARTBEAT_MS = 50
@@ -272,7 +272,8 @@ class Members:
             with self.ask(at) as v3:
                 ids = [each.ID for each in v3.members().members if self.peer_url(name) in each.peerURLs]
                 if ids:
-                    v3.call("Cluster/MemberRemove", rpc.MemberRemoveRequest(ID=ids[0]), rpc.MemberRemoveResponse)
+                    request = rpc.MemberRemoveRequest(ID=ids[0])
+                    v3.call("Cluster/MemberRemove", request, rpc.MemberRemoveResponse, ATTEMPT_S)
             return True
 
         self.until(f"{name} is removed", removed)
@@ -283,7 +284,7 @@ class Members:
                 if any(self.peer_url(name) in each.peerURLs for each in v3.members().members):
                     return True
                 request = rpc.MemberAddRequest(peerURLs=[self.peer_url(name)])
-                v3.call("Cluster/MemberAdd", request, rpc.MemberAddResponse)
+                v3.call("Cluster/MemberAdd", request, rpc.MemberAddResponse, ATTEMPT_S)
             return True
 
         self.until(f"{name} is added", added)

@@ -34,7 +34,7 @@ from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.processes.servers import balsad, newest, real_34
-from tests.kit.waiting import TIMEOUT_S, wait_until
+from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
 
 UNIT = "/usr/lib/systemd/system/etcd.service"
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
@@ -210,7 +210,7 @@ class TlsCluster:
                 key, urls = f"load/{self._loads}/{number}".encode(), self.urls
                 try:
                     urls = [*urls[number % len(urls) :], *urls[: number % len(urls)]]
-                    self.request(lambda client, key=key: client.kv.put(key, "x", timeout=TIMEOUT_S), urls)
+                    self.request(lambda client, key=key: client.kv.put(key, "x", timeout=ATTEMPT_S), urls)
                     self.acknowledged.add(key)
                 except RequestError as error:
                     failures.append(error)

@@ -97,9 +97,15 @@ def add_removed_member_again(operator, names):
     host, oracle = operator.hosts[names[-1]], operator.oracle
     member_id = oracle.member_id(host.name)
     host.erase_data()
-    wait_for_success(
-        lambda: oracle.call(oracle.addresses()[0], "cluster/member/remove", ID=member_id), (RequestFailed,)
-    )
+
+    def remove():
+        try:
+            oracle.call(oracle.addresses()[0], "cluster/member/remove", ID=member_id)
+        except RequestFailed as error:
+            if "member not found" not in str(error):  # An attempt that timed out may have taken effect.
+                raise
+
+    wait_for_success(remove, (RequestFailed,))
     return Task(["recover", "member", host.name, f"--peer-url={host.peer_url}"], names)
 
 

@@ -10,7 +10,7 @@ from balsad.client.sync import Client
 from balsad.errors import MemberNotFoundError, RequestError
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
-from tests.kit.waiting import wait_for_success
+from tests.kit.waiting import ATTEMPT_S, wait_for_success
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 
@@ -89,7 +89,7 @@ def test_a_deliberate_removal_is_no_fault_and_can_be_repeated(cluster):
         def remove():
             with pytest.raises(MemberNotFoundError):
                 while True:
-                    client.cluster.remove(member_id)
+                    client.cluster.remove(member_id, timeout=ATTEMPT_S)
 
         wait_for_success(remove, RequestError, "m3 is removed")
 

@@ -42,7 +42,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, operated
 from tests.kit.processes.servers import newest
 from tests.kit.samples import FORMAT_SAMPLES
-from tests.kit.waiting import TIMEOUT_S, wait_until
+from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 RESTART_JOURNAL = FORMAT_SAMPLES / "journals" / "restart.jsonl"
@@ -365,7 +365,7 @@ def test_a_member_that_was_removed_by_hand_is_recovered_at_its_recorded_address(
 
         def is_removed():
             with suppress(MemberNotFoundError):
-                client.cluster.remove(member_id)
+                client.cluster.remove(member_id, timeout=ATTEMPT_S)
             return True
 
         wait_until(is_removed, "m3 is removed", ignoring=(RequestError,))

@@ -21,6 +21,7 @@ from tests.kit.fakes import wire
 from tests.kit.processes.proxies import start_proxy
 from tests.kit.processes.servers import balsad, fetch, start
 from tests.kit.tiers import sized
+from tests.kit.waiting import ATTEMPT_S
 
 pytestmark = pytest.mark.slow
 
@@ -102,7 +103,7 @@ def move_leader(urls):
     statuses = [as_root(url, lambda client: client.maintenance.status()) for url in urls]
     ids = [status.header.member_id for status in statuses]
     at = ids.index(statuses[0].leader)
-    as_root(urls[at], lambda client: client.maintenance.move_leader(ids[(at + 1) % len(ids)]))
+    as_root(urls[at], lambda client: client.maintenance.move_leader(ids[(at + 1) % len(ids)], timeout=ATTEMPT_S))
     return True
 
 

@@ -8,13 +8,14 @@ import shlex
 import shutil
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from balsad.balsadm.backup.packing import new_identity
-from balsad.errors import RequestError
+from balsad.errors import MemberNotFoundError, MemberNotLearnerError, RequestError
 from tests.kit.balsadm.model.checks import require
 from tests.kit.balsadm.year.site import MAX_LAG_S, PATIENCE_S, Site
-from tests.kit.waiting import wait_for_success
+from tests.kit.waiting import ATTEMPT_S, wait_for_success
 
 Event = Callable[[Site], None]
 STEPS = 3
@@ -94,11 +95,24 @@ def replace_member(site: Site) -> None:
     new.initial_cluster = f"{old.name}={old.peer_url},{new.name}={new.peer_url}"
     new.launch()
     new.wait_until_ready()
-    wait_for_success(lambda: old.call(lambda client: client.cluster.promote(added.member.ID)), RequestError)
+
+    def promote() -> None:
+        with suppress(MemberNotLearnerError):
+            old.call(lambda client: client.cluster.promote(added.member.ID, timeout=ATTEMPT_S))
+
+    def take_leadership() -> None:
+        if new.call(lambda client: client.maintenance.status(timeout=ATTEMPT_S)).leader != added.member.ID:
+            old.call(lambda client: client.maintenance.move_leader(added.member.ID, timeout=ATTEMPT_S))
+
+    def remove(member_id: int) -> None:
+        with suppress(MemberNotFoundError):
+            new.call(lambda client: client.cluster.remove(member_id, timeout=ATTEMPT_S))
+
+    wait_for_success(promote, RequestError)
     site.await_checks(2)
     old_id = next(member.ID for member in added.members if member.ID != added.member.ID)
-    wait_for_success(lambda: old.call(lambda client: client.maintenance.move_leader(added.member.ID)), RequestError)
-    new.call(lambda client: client.cluster.remove(old_id))
+    wait_for_success(take_leadership, RequestError)
+    wait_for_success(lambda: remove(old_id), RequestError)
     old.kill()
     site.member = new
 
