@@ -17,7 +17,7 @@ ETCDCTL = "etcdctl --endpoints=127.0.0.1:2379"
 
 @pytest.mark.timeout(1500)
 def test_it_backs_up_and_restores_and_its_installation_and_removal_leave_etcd_alone(tmp_path):
-    run_in_sandbox(__name__, "debian", files.find(PACKAGE), tmp_path)
+    run_in_sandbox("tests.e2e.dist.test_balsadm_package", "debian", files.find(PACKAGE), tmp_path)
 
 
 def test_the_rpm_has_the_files_of_the_deb_and_nothing_of_etcd(tmp_path):
