@@ -77,6 +77,7 @@ class Ledger:
         self._announced = set()
         self._lost = set()
         """During this task."""
+        self._lost_in_previous_task = set()
 
     def history(self):
         return {*self.writes, *self.object_changes}
@@ -96,7 +97,11 @@ class Ledger:
     def end_task(self):
         self.is_dispensable = lambda write: False
         self._announced.clear()
-        self._lost.clear()
+        self._lost_in_previous_task, self._lost = self._lost, set()
+
+    def recall_lost_writes(self):
+        """Hosts return with the writes that the previous task has lost, so a plan rightly names those again."""
+        self._lost |= self._lost_in_previous_task
 
     def dispense_with_later_writes(self):
         kept = self.history()

@@ -134,6 +134,7 @@ def return_lost_hosts(operator, names):
     for name in returning:
         operator.hosts[name].power_on()
     operator.gone.difference_update(returning)
+    operator.oracle.ledger.recall_lost_writes()
     operator.facts.stale.update(returning)
     operator.facts.in_use.update(names)
     with suppress(WaitTimeout):
