@@ -85,6 +85,27 @@ def test_keys_that_two_histories_have_rewritten_are_named_although_they_are_no_w
     assert (kept.losses[0].may_be_earlier_state, kept.losses[0].conflicts.count) == (True, 1)
 
 
+@pytest.mark.parametrize(
+    ("is_former_member", "later_beats", "history", "conflict_count"),
+    [(True, 40, Match.UNKNOWN, 1), (True, 0, Match.SAME, 0), (False, 40, Match.SAME, 0)],
+)
+def test_overwritten_values_are_in_doubt_only_after_a_removal(is_former_member, later_beats, history, conflict_count):
+    cluster, theirs = replace(CLUSTER, is_former_member=is_former_member), shared().beat(1)
+    kept = corrected(cluster, theirs.fork().beat(later_beats), theirs)
+
+    assert (kept.history(MEMBER), kept.losses[0].conflicts.count) == (history, conflict_count)
+    assert kept.lacks(MEMBER) is None
+
+
+def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_its_removal():
+    cluster = replace(CLUSTER, is_former_member=True, has_last_write=True)
+    with_logged_write = replace(MEMBER, member_id=7, revision=51)
+
+    assert cluster.is_unconfirmed(with_logged_write)
+    assert not cluster.is_unconfirmed(replace(with_logged_write, removed=frozenset("7")))
+    assert not cluster.is_unconfirmed(MEMBER)
+
+
 def test_a_garbled_value_of_a_corrupt_member_is_no_write():
     ours, theirs = shared().create("/k", 1, b"right"), shared().create("/k", 1, b"wrong")
 

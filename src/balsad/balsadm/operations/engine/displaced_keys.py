@@ -44,7 +44,8 @@ def compare_displaced(
     losses, unread = [], []
     for group in groups_to_compare(kept, positions, running, hashes_differ=may_diverge):
         first, host = group[0], host_of[group[0].name]
-        needs_log = kept.lacks(first) is not None or kept.history(first) is Match.UNKNOWN
+        is_uncertain = kept.history(first) is Match.UNKNOWN or kept.may_have_left_behind(first)
+        needs_log = kept.lacks(first) is not None or is_uncertain
         output.status("copy.compares", name=first.name)
         try:
             keys = _read_if_running(cluster, host) if first in running or first.is_reported else None

@@ -44,6 +44,8 @@ class ComparedKept(Kept):
             return Match.DIFFERENT
         if compared.may_be_deleted:  # only the member has /jobs/0: that key is lost, or a client has deleted it
             return Match.UNKNOWN
+        if compared.conflicts.count and self.estimate.may_have_left_behind(position):
+            return Match.UNKNOWN  # a lost value that was overwritten looks like an earlier version of its key
         if self._are_all_writes_accounted_for(position, compared):
             return Match.SAME
         return estimated

@@ -43,9 +43,19 @@ class KeptCluster(Kept):
     """Whether they have the writes sampled from the member's db file."""
     has_last_write: bool = False
     """Whether they have the last write of that file."""
+    is_former_member: bool = False
+    """Whether its files belong to a member that they had removed before this operation."""
+
+    def may_have_left_behind(self, position: DataPosition) -> bool:
+        """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
+        if not self.is_former_member or f"{position.member_id:x}" in position.removed:
+            return False
+        return position.has_writes and not (self.has_last_write and position.has_exact_revision)
 
     def is_unconfirmed(self, position: DataPosition) -> bool:
         """Whether this estimate must be checked by comparing all of the member's keys."""
+        if self.may_have_left_behind(position):
+            return True
         if self.has_last_write:
             return False  # then the cluster has also had the earlier writes
         if position.is_reported:

@@ -52,6 +52,10 @@ class Kept(ABC):
         """Whether only a comparison of all keys can show that it has the writes in the member's db file."""
         return self.history(position) is not Match.SAME
 
+    def may_have_left_behind(self, position: DataPosition) -> bool:
+        """Whether it may have continued without the member's last writes, even if the member looks merely behind."""
+        return False
+
     def can_compare(self, position: DataPosition) -> bool:
         """Whether enough of the member's files is readable for `lacks` to be complete."""
         return position.has_log

@@ -184,6 +184,7 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
         index=max(member.status.raftIndex for member in alive if member.status is not None),
         revision=revision,
         member_ids=frozenset(f"{member.member.ID:x}" for member in others),
+        is_former_member=position.has_log and position.member_id != member_id,
     )
     if kept.history(position) is Match.DIFFERENT:
         return kept  # samples could not change that

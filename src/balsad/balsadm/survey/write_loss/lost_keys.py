@@ -30,7 +30,7 @@ _NAMES_MAX: Final = 1000
 
 
 class _Proof(Enum):
-    """What proves that the member has a write which the kept data has never had."""
+    """What shows that the member has, or may have, a write which the kept data has never had."""
 
     KEYS = auto()
     ESTIMATE = auto()
@@ -77,7 +77,7 @@ def _find_proof(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrup
     """Ask the keys first, and then the estimate."""
     if _keys_prove_lost_writes(estimate, member, theirs, is_corrupt=is_corrupt):
         return _Proof.KEYS
-    if is_proven_loss(estimate.lacks(member)):
+    if is_proven_loss(estimate.lacks(member)) or estimate.may_have_left_behind(member):
         return _Proof.ESTIMATE
     return _Proof.NONE
 
