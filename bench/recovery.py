@@ -49,12 +49,13 @@ _CONNECTED_S: Final = 6.0
 
 
 class Benchmark:
-    """All rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
+    """One run of the rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
 
     def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path) -> None:
         self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
         self._work, self._target = site.directory / "operator", site.directory / "target"
         self._has_backup = False
+        shutil.rmtree(self._target, ignore_errors=True)
         self._target.mkdir()
         self._restore_by_hand = self._by_hand(site.hosts, "restore", str(snapshot))
 
@@ -126,9 +127,10 @@ def _run_size(options: argparse.Namespace) -> None:
             measure_copies(site, shlex.split(options.balsadm), gib)
             return
         write_snapshot(snapshot, int(gib * 2**30))
-        benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
-        for row in (row for row in ROWS if row in (options.row or ROWS)):
-            print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
+        for _ in range(options.runs):
+            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
+            for row in (row for row in ROWS if row in (options.row or ROWS)):
+                print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
 
 
 def _run_in_pods(options: argparse.Namespace) -> None:
@@ -145,12 +147,16 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
     parser.add_argument("--copies", action="store_true", help="instead, the check and the comparison of old copies")
     parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
+    parser.add_argument("--runs", type=int, default=1, help="of each row on systemd hosts (default: 1)")
     parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
     parser.add_argument("--balsadm", help="the command of an installed balsadm, in place of the checkout's")
     parser.add_argument("--directory", help="needs ten times the database size (default: the temporary directory)")
     parser.add_argument("--log", help="a file for the output of the measured commands")
     parser.add_argument("--inside", help=argparse.SUPPRESS)
-    return parser.parse_args(arguments)
+    options = parser.parse_args(arguments)
+    if options.runs < 1 or (options.runs > 1 and (options.pods or options.copies)):
+        parser.error("--runs must be at least 1, and cannot be combined with --pods or --copies")
+    return options
 
 
 def _run(options: argparse.Namespace) -> int:
@@ -166,7 +172,7 @@ def _run(options: argparse.Namespace) -> int:
             site.mkdir()
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
             flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
-            flags += ["--copies"] if options.copies else []
+            flags += ["--copies"] if options.copies else [f"--runs={options.runs}"]
             with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
                 code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
             if options.log and log.exists():
