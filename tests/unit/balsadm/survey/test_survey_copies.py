@@ -133,6 +133,20 @@ def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_his
     assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).needs_decision
 
 
+@pytest.mark.parametrize(
+    ("voters", "cluster_id", "is_doubtful"),
+    [("12", 0, False), ("124", 0, False), ("145", 0, True), ("12", 7, True)],
+    ids=["removed", "replaced", "forced", "restored"],
+)
+def test_a_key_that_was_deleted_after_a_removal_by_a_quorum_is_no_second_history(voters, cluster_id, is_doubtful):
+    current = replace(ESTABLISHED, position=replace(position(500, 600, voters), cluster_id=cluster_id))
+    screening, theirs = Screening(position=replace(PAST.position, member_id=3)), shared().create("/jobs/", 1)
+    continued = theirs.fork().write({b"/jobs/0": None})
+
+    assert related(FORMER, theirs, continued, current, screening).needs_decision is is_doubtful
+    assert related(FORMER, theirs, shared().create("/new/", 9), current, screening).needs_decision
+
+
 def test_a_snapshot_whose_lookup_has_failed_is_missed_only_if_a_key_proves_two_histories():
     failed, theirs = replace(PAST, has_failed_lookup=True), shared().create("/jobs/", 1)
 

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
@@ -104,6 +105,14 @@ def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_i
     assert cluster.is_unconfirmed(with_logged_write)
     assert not cluster.is_unconfirmed(replace(with_logged_write, removed=frozenset("7")))
     assert not cluster.is_unconfirmed(MEMBER)
+
+
+@pytest.mark.parametrize(("remaining", "is_doubtful"), [("12", False), ("14", True)])
+def test_a_removal_by_a_quorum_leaves_no_write_behind(remaining, is_doubtful):
+    member = replace(MEMBER, member_id=3, members=tuple(KnownMember(name=id, id=id) for id in "123"))
+    cluster = replace(CLUSTER, is_former_member=True, member_ids=frozenset(remaining))
+
+    assert cluster.may_have_left_behind(member) is is_doubtful
 
 
 def test_a_garbled_value_of_a_corrupt_member_is_no_write():

@@ -26,7 +26,8 @@ def show_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
     else:
         _say_superseded(output, facts.copies, current)
     _note_users(output, [copy for copy in facts.copies if copy not in choices])
-    _note_doubts(output, [copy for copy in facts.copies if copy.kind is CopyKind.DIRECTORY and not copy.is_settled])
+    unused = (CopyKind.DIRECTORY, CopyKind.UNLISTED)
+    _note_doubts(output, [copy for copy in facts.copies if copy.kind in unused and not copy.is_settled])
     for name, count in facts.discarded_writes.items():
         output.note("copy.discarded", name=name, count=count)
     for copy in facts.copies:
@@ -123,9 +124,9 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
         output.note("copy.users-unknown", names=", ".join(uncompared))
 
 
-def _note_doubts(output: Output, directories: Sequence[DataCopy]) -> None:
-    """Name what old directories may have lost, although nothing proves it. Only the operator knows of a swap."""
-    for copy in directories:
+def _note_doubts(output: Output, unused: Sequence[DataCopy]) -> None:
+    """Name the keys that may be lost with unused data, although nothing proves it. Only the operator can know."""
+    for copy in unused:
         if copy.relation is not Relation.CONTAINED or copy.comparison is None or copy.continued_by:
             continue
         theirs = copy.comparison.theirs

@@ -43,6 +43,7 @@ def ask_position(cluster: ClusterClient, member: MemberFacts, voters: Sequence[M
     second = cluster.at(member.endpoint, lambda client: client.maintenance.status(timeout=cluster.timeout_s))
     return DataPosition(
         name=member.name,
+        cluster_id=second.header.cluster_id,
         term=second.raftTerm,
         index=second.raftIndex,
         db_index=second.raftIndex,

@@ -20,7 +20,13 @@ from typing import Final
 
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
-from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs, revisions_fit_indexes
+from balsad.balsadm.survey.member_files.histories import (
+    Match,
+    Sampled,
+    compare_logs,
+    revisions_fit_indexes,
+    was_removed_by_quorum,
+)
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
@@ -36,16 +42,18 @@ class Sign(Enum):
     REVISION_JUMP = auto()
     """The revision has grown by more than the index, as after a restore."""
     LEFT = auto()
-    """Its server has left the cluster, or all of its voters but one have, as after --force-new-cluster."""
+    """Its server has left without a removal, or all of its voters but one have, as after --force-new-cluster."""
     REPLACED = auto()
     """The members got their data after the copy was written; or their data is new, and has no sampled key."""
     SET_ASIDE = auto()
     """It is a recent data directory. Putting an older one in its place leaves no other sign, not even in file times."""
+    REMOVED = auto()
+    """Its server was recently removed by a quorum, as with `etcdctl member remove`."""
     UNCHECKED = auto()
     """It is a recent snapshot whose sampled writes could not be looked up, so a sign may have been missed."""
 
 
-PRECAUTIONS: Final = (Sign.SET_ASIDE, Sign.UNCHECKED)
+PRECAUTIONS: Final = (Sign.SET_ASIDE, Sign.REMOVED, Sign.UNCHECKED)
 """These are no evidence of a break. They raise an alarm only if the keys then prove one."""
 
 
@@ -80,7 +88,9 @@ def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sig
         return sign
     if screening.is_cleared:  # the other signs are circumstantial
         return None
-    if copy.kind is CopyKind.UNLISTED or _has_lost_its_voters(screening.position, current.position):
+    is_removed = was_removed_by_quorum(screening.position, current.position.cluster_id, current.position.voters)
+    has_left = copy.kind is CopyKind.UNLISTED and not is_removed
+    if has_left or _has_lost_its_voters(screening.position, current.position):
         return Sign.LEFT
     if _may_have_been_replaced(copy, screening, current):
         return Sign.REPLACED
@@ -102,6 +112,8 @@ def _find_precaution(copy: DataCopy, screening: Screening, now: float) -> Sign |
         return None  # a mere precaution is not worth the transfer of a file that is over a week old
     if copy.kind is CopyKind.DIRECTORY:
         return Sign.SET_ASIDE
+    if copy.kind is CopyKind.UNLISTED:
+        return Sign.REMOVED
     if copy.kind is CopyKind.SNAPSHOT and screening.has_failed_lookup:  # it has no log to make up for that
         return Sign.UNCHECKED
     return None

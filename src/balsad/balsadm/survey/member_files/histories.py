@@ -18,7 +18,7 @@ and so has a member that was started with --force-new-cluster. The first row tha
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Set
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -92,6 +92,16 @@ def _contradicts_committed_entries(older: DataPosition, newer: DataPosition) -> 
 def may_share_history(first: DataPosition, second: DataPosition) -> bool:
     """Whether nothing in two logs contradicts a common history."""
     return compare_logs(first, second) is not Match.DIFFERENT
+
+
+def was_removed_by_quorum(position: DataPosition, cluster_id: int, member_ids: Set[str]) -> bool:
+    """Whether this cluster has removed the member through Raft, which keeps all acknowledged writes.
+
+    --force-new-cluster would have left only one of its voters, and a restore without it gives another cluster ID.
+    """
+    own_id = f"{position.member_id:x}"
+    has_left = own_id not in member_ids and any(member.id == own_id for member in position.members)
+    return has_left and position.cluster_id == cluster_id and len(position.voters & member_ids) > 1
 
 
 def revisions_fit_indexes(first: DataPosition, second: DataPosition) -> bool:

@@ -10,9 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.survey.member_files.histories import (
-    Match,
-)
+from balsad.balsadm.survey.member_files.histories import Match, was_removed_by_quorum
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.loss_size import whole_history
@@ -49,6 +47,8 @@ class KeptCluster(Kept):
     def may_have_left_behind(self, position: DataPosition) -> bool:
         """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
         if not self.is_former_member or f"{position.member_id:x}" in position.removed:
+            return False
+        if was_removed_by_quorum(position, self.cluster_id, self.member_ids):
             return False
         return position.has_writes and not (self.has_last_write and position.has_exact_revision)
 

@@ -118,7 +118,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.conflicts": "{count} key(s) were changed both in {name} and in {current}: {prefixes}.",
     "copy.deleted": "{name} has deleted {count} key(s) that {other} still has: {prefixes}.",
     "copy.doubtful": "The keys that only {name} has were lost, or were deleted later.",
-    "copy.unproven": "Only {name} has {count} key(s): {prefixes}. Clients have deleted them, unless older data was put in its place; `diff --from COPY` lists them.",
+    "copy.unproven": "Only {name} has {count} key(s): {prefixes}. Clients have deleted them, unless the cluster was set back to older data; `diff --from COPY` lists them.",
     "copy.log-unreadable": "it is missing, damaged or unreadable",
     "copy.unrelated": "No key shows a common history of {name} and {current}.",
     "copy.v2": "Only {name} has {count} v2 key(s), which a merge cannot add: {prefixes}.",

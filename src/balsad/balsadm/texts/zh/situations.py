@@ -118,7 +118,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.conflicts": "{count} 个键在 {name} 和 {current} 中都被修改过：{prefixes}。",
     "copy.deleted": "{name} 删除了 {other} 中仍然存在的 {count} 个键：{prefixes}。",
     "copy.doubtful": "仅 {name} 拥有的键或已丢失，或是后来被删除的。",
-    "copy.unproven": "仅 {name} 拥有 {count} 个键：{prefixes}。除非该目录曾被更旧的数据替换，否则这些键是被客户端删除的；`diff --from COPY` 可列出它们。",
+    "copy.unproven": "仅 {name} 拥有 {count} 个键：{prefixes}。除非集群曾被退回到更旧的数据，否则这些键是被客户端删除的；`diff --from COPY` 可列出它们。",
     "copy.log-unreadable": "它已缺失、损坏或无法读取",
     "copy.unrelated": "没有任何键表明 {name} 与 {current} 有共同的历史。",
     "copy.v2": "有 {count} 个 v2 键仅存在于 {name} 中，合并无法添加它们：{prefixes}。",
