@@ -75,6 +75,12 @@ SCREENS = {
     "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, Sign.OTHER_WRITE),
     "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, Sign.REVISION_JUMP),
     "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
+    "member that has seen its removal": (
+        FORMER,
+        Screening(position=replace(position(50, 60), member_id=4, removed=frozenset("4"))),
+        ESTABLISHED,
+        Sign.REMOVED,
+    ),
     "former member": (FORMER, PAST, ESTABLISHED, Sign.LEFT),
     "copied here since": (file(0), replace(PAST, sampled=Sampled(lacks_every_key=True)), YOUNG, Sign.REPLACED),
     "failed lookup": (file(2), replace(PAST, has_failed_lookup=True), ESTABLISHED, Sign.UNCHECKED),

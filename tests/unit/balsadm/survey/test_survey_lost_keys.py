@@ -104,12 +104,15 @@ def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_i
 
     assert cluster.is_unconfirmed(with_logged_write)
     assert not cluster.is_unconfirmed(replace(with_logged_write, removed=frozenset("7")))
+    assert not cluster.is_unconfirmed(replace(with_logged_write, has_own_removal=True))
     assert not cluster.is_unconfirmed(MEMBER)
 
 
-@pytest.mark.parametrize(("remaining", "is_doubtful"), [("12", False), ("14", True)])
-def test_a_removal_by_a_quorum_leaves_no_write_behind(remaining, is_doubtful):
-    member = replace(MEMBER, member_id=3, members=tuple(KnownMember(name=id, id=id) for id in "123"))
+@pytest.mark.parametrize(
+    ("voters", "remaining", "is_doubtful"), [("123", "12", False), ("123", "14", True), ("13", "1", False)]
+)
+def test_a_removal_by_a_quorum_leaves_no_write_behind(voters, remaining, is_doubtful):
+    member = replace(MEMBER, member_id=3, members=tuple(KnownMember(name=id, id=id) for id in voters))
     cluster = replace(CLUSTER, is_former_member=True, member_ids=frozenset(remaining))
 
     assert cluster.may_have_left_behind(member) is is_doubtful

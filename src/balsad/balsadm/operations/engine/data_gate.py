@@ -94,7 +94,7 @@ class DataGate:
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
         self._unread_divergent: list[str] = []
-        """The members whose keys the plan could not read, while the cluster's hashes differ or are unknown."""
+        """The members whose keys the plan could not read, although they may have diverged."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())

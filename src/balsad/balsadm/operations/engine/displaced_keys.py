@@ -32,7 +32,7 @@ def compare_displaced(
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
 ) -> tuple[tuple[KeyLoss, ...], list[str]]:
-    """Return the lost keys, and the members whose keys could not be read while the hashes differ or are unknown.
+    """Return the lost keys, and the members whose keys could not be read although they may have diverged.
 
     For any other member with unreadable keys, the statement rests on its log and on samples.
     """
@@ -55,7 +55,7 @@ def compare_displaced(
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
             output.say("key-loss.unknown", members=members, reason=_explain(output, error))
-            if may_diverge:
+            if may_diverge or kept.may_have_left_behind(first):
                 unread.append(first.name)
         else:
             is_corrupt = hashes is Match.DIFFERENT and first in running  # only proven damage explains differences away

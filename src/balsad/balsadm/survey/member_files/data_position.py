@@ -39,6 +39,8 @@ class DataPosition:
     """(index, term) of each entry that begins a term."""
     changed: int = 0
     """The index of the last change of members in it; 0 if it has none."""
+    has_own_removal: bool = False
+    """Whether an entry, committed or not, removes this member."""
     writes: tuple[int, ...] = ()
     """The indexes of the entries that may change keys, leases, users or roles."""
     has_v2_writes: bool = False

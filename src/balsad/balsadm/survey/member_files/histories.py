@@ -100,7 +100,8 @@ def was_removed_by_quorum(position: DataPosition, cluster_id: int, member_ids: S
     --force-new-cluster would have left only one of its voters, and a restore without it gives another cluster ID.
     """
     own_id = f"{position.member_id:x}"
-    has_left = own_id not in member_ids and any(member.id == own_id for member in position.members)
+    was_member = own_id in position.removed or any(member.id == own_id for member in position.members)
+    has_left = was_member and own_id not in member_ids
     return has_left and position.cluster_id == cluster_id and len(position.voters & member_ids) > 1
 
 

@@ -114,6 +114,7 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosi
         has_v2_writes=log.has_v2_writes,
         checksums=log.checksums,
         discarded=log.discarded,
+        has_own_removal=log.has_own_removal(),
     )
     return _with_unapplied_entries(position, db, log)
 

@@ -78,6 +78,16 @@ class LogSummary:
                 starts.append((entry.index, term))
         return tuple(starts)
 
+    def has_own_removal(self) -> bool:
+        """Whether an entry removes this member. A removed member often does not learn that it was committed."""
+        for entry in self.entries:
+            if entry.type == EntryType.CONF_CHANGE:
+                with suppress(ValueError):
+                    change = decode_conf_change(entry.data)
+                    if (change.type, change.node_id) == (ConfChangeType.REMOVE_NODE, self.member_id):
+                        return True
+        return False
+
     def members_after(
         self, index: int, listed: Iterable[KnownMember], removed_ids: Iterable[str]
     ) -> tuple[tuple[KnownMember, ...], frozenset[str]]:

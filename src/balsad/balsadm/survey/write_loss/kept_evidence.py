@@ -179,12 +179,13 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
     # One with a higher revision may have a history of its own, which the leader does not send.
     served_revisions = [member.revision for member in alive if member.probe is not None and member.probe.served]
     revision = min(served_revisions) if served_revisions else max(member.revision for member in alive)
+    listed_ids = {member_id, *(member.member.ID for member in others)}
     kept = KeptCluster(
         cluster_id=others[0].cluster_id,
         index=max(member.status.raftIndex for member in alive if member.status is not None),
         revision=revision,
         member_ids=frozenset(f"{member.member.ID:x}" for member in others),
-        is_former_member=position.has_log and position.member_id != member_id,
+        is_former_member=position.has_log and position.member_id not in listed_ids,
     )
     if kept.history(position) is Match.DIFFERENT:
         return kept  # samples could not change that
