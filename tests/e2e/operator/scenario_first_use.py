@@ -137,7 +137,9 @@ def truncated_logs(operator):
     installation.stop(stale)
     wait_until(lambda: cluster.etcdctl(others[0], "put", "app/late", "x", check=False), "they have a leader")
     operator.keys.add("app/late")
-    cluster.etcdctl(others[1], "get", "app/late")
+    for host in others:
+        cluster.etcdctl(host, "get", "app/late")
+        cluster.etcdctl(host, "defrag")  # commits the database, which otherwise lags by up to 100 ms
     for host in others:
         installation.stop(host)
         host.run(f"truncate -s 1500 {installation.data_dir}/member/wal/*.wal")
