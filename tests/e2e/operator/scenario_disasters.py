@@ -100,7 +100,7 @@ class Cluster:
             host.run("systemctl stop etcd")
         else:
             host.run(f"mv {MANIFEST} /etc/kubernetes/etcd.yaml.stopped")
-            host.wait("! systemctl is-active -q pod.scope")
+            host.wait("test ! -e /run/systemd/transient/pod.scope")  # a unit that is stopping is not active, but serves
 
     def start(self, host: SystemdHost) -> None:
         command = "systemctl start --no-block etcd"
