@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from bench import published
@@ -148,11 +149,22 @@ def _kubernetes(run: Run) -> str:
     ) + markdown_table([older.label, "Compiled", ETCD, "Ratio", f"Ratio, {newer.label}"], rows)
 
 
+def _require_long_rounds(run: Run, line: Line) -> None:
+    if any(row["conditions"]["seconds"] < SECONDS_MIN for row in run.results(line).values()):
+        raise RunError(f"{line.cell}: measure it with --seconds {SECONDS_MIN} or more")
+
+
+def _puts(run: Run) -> str:
+    _require_long_rounds(run, published.PUT)
+    figures = (("puts per second", "per_s"), ("CPU time per put, µs", "cpu_us"), ("p99, ms", "p99_ms"))
+    rows = [Comparison(label, run.results(published.PUT), figure) for label, figure in figures]
+    return _value_table("One member, 100 clients", rows)
+
+
 def _throughput_cell(run: Run, line: Line, build: str) -> str:
     rate, cpu = (Comparison(line.label, run.results(line), figure) for figure in ("per_s", "cpu_us"))
     texts = f"{rate.result(build)['ratio']:.1f}x", f"{cpu.result(build)['ratio']:.2f}x"
-    if run.results(line)[build]["conditions"]["seconds"] < SECONDS_MIN:
-        raise RunError(f"{line.cell}: measure it with --seconds {SECONDS_MIN} or more")
+    _require_long_rounds(run, line)
     return f"{rate.marked(build, texts[0])}, {cpu.marked(build, texts[1])}"
 
 
@@ -166,8 +178,8 @@ def _throughput(run: Run) -> str:
 
 
 def _latency(run: Run) -> str:
-    loads = (published.PUT, published.NEW_CONNECTIONS)
-    rows = [Comparison(f"p99 of {line.label}, ms", run.results(line), "p99_ms") for line in loads]
+    load = published.NEW_CONNECTIONS
+    rows = [Comparison(f"p99 of {load.label}, ms", run.results(load), "p99_ms")]
     rows.append(Comparison(published.FAILOVER.label, run.results(published.FAILOVER), "pause_s"))
     return _value_table("Latency", rows)
 
@@ -197,8 +209,8 @@ def _maintenance(run: Run) -> str:
     return _value_table(f"{run.conditions(published.START)['keys']:,} keys of 256 bytes", rows)
 
 
-def _memory(run: Run) -> str:
-    rows = [Comparison(line.label, run.results(line), "peak_anon_mib") for line in published.SMALL_WRITES]
+def _memory(line: Line, run: Run) -> str:
+    rows = [Comparison(line.label, run.results(line), "peak_anon_mib")]
     return _value_table("Peak anonymous memory under small writes, MiB", rows)
 
 
@@ -212,11 +224,13 @@ class Part(NamedTuple):
 
 PARTS: Final = (
     Part("kubernetes", published.KUBERNETES, [_kubernetes]),
+    Part("puts", [published.PUT], [_puts]),
     Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _latency]),
     Part("stress", [published.STRESS], [_stress]),
     Part("restart", [published.RESTART], [_restart]),
     Part("maintenance", published.MAINTENANCE, [_maintenance]),
-    Part("memory", published.SMALL_WRITES, [_memory]),
+    Part("memory", [published.MEMORY], [partial(_memory, published.MEMORY)]),
+    Part("memory of three members", [published.CLUSTER_MEMORY], [partial(_memory, published.CLUSTER_MEMORY)]),
 )
 
 

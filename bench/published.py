@@ -22,7 +22,6 @@ TLS_PUT: Final = Line("put over TLS, 100 clients", f"secure: put over TLS, {_100
 NEW_CONNECTIONS: Final = Line("put, 1000 new connections", "single: put, 1000 clients on 1000 connections")
 ONE_MEMBER: Final = (
     Line("put, 1 client", "single: put, 1 client"),
-    PUT,
     Line("put, 1000 clients", f"single: put, {_1000}"),
     NEW_CONNECTIONS,
     Line("range of one key, 1 client", f"single: {_GET}, 1 client"),
@@ -58,10 +57,9 @@ KUBERNETES: Final = (
     Line("Kubernetes 1.34", "kubernetes: kube-apiserver 1.34, three members"),
     Line("Kubernetes 1.38", "kubernetes: kube-apiserver 1.38, three members"),
 )
-SMALL_WRITES: Final = (
-    Line("one member", "memory: 1,000 small puts per second, one member"),
-    Line("each of three members", "memory: 1,000 small puts per second, three members"),
-)
+MEMORY: Final = Line("one member", "memory: 1,000 small puts per second, one member")
+CLUSTER_MEMORY: Final = Line("each of three members", "memory: 1,000 small puts per second, three members")
+SMALL_WRITES: Final = (MEMORY, CLUSTER_MEMORY)
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
@@ -85,7 +83,7 @@ HEADLINES: Final = {
     (PUT, "per_s"): Headline(
         ("Puts per second, one member, 100 clients", "每秒 put 数（单成员，100 个客户端）"), _ETCD, _BALSAD
     ),
-    (SMALL_WRITES[0], "peak_anon_mib"): Headline(("Memory under small writes", "小写入负载下的内存"), _BALSAD, _ETCD),
+    (MEMORY, "peak_anon_mib"): Headline(("Memory under small writes", "小写入负载下的内存"), _BALSAD, _ETCD),
 }
 """By cell and figure."""
 RECOVERY_HEADLINES: Final = {
@@ -99,6 +97,6 @@ RECOVERY_HEADLINES: Final = {
 
 CELLS: Final = frozenset(
     line.cell
-    for lines in (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, KUBERNETES, SMALL_WRITES, (FAILOVER, RESTART, STRESS))
+    for lines in (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, KUBERNETES, SMALL_WRITES, (PUT, FAILOVER, RESTART, STRESS))
     for line in lines
 )

@@ -36,7 +36,8 @@ def test_every_published_cell_can_be_measured_and_has_a_table() -> None:
 def test_a_complete_run_replaces_every_row_in_place() -> None:
     before, after = Documents(), page.render(complete_run())
 
-    assert "| put, 100 clients |" + " 7.7x, **7.70x** | 8.8x, **8.80x** |" * 2 in after.part("throughput")
+    assert "| puts per second | 770 | 880 | 100 |" in after.part("puts")
+    assert "| put, 1000 clients |" + " 7.7x, **7.70x** | 8.8x, **8.80x** |" * 2 in after.part("throughput")
     assert "| p99 of writes, ms | **880** | 100 | **8.80x** | **8.80x** |" in after.part("kubernetes")
     assert after.part("sources").count("\n") == before.part("sources").count("\n")
     for path in READMES:
@@ -48,7 +49,7 @@ def test_a_complete_run_replaces_every_row_in_place() -> None:
 def test_a_partial_run_replaces_only_its_table_and_its_source() -> None:
     source = {"version": "9.9", "commit": "abc", "interpreter": "CPython 4"}
 
-    before, after = Documents(), page.render(result(line.cell, 7, 7, **source) for line in published.SMALL_WRITES)
+    before, after = Documents(), page.render([result(published.MEMORY.cell, 7, 7, **source)])
 
     assert [part.name for part in page.PARTS if before.part(part.name) != after.part(part.name)] == ["memory"]
     sources = zip(before.part("sources").splitlines(), after.part("sources").splitlines(), strict=True)
