@@ -158,7 +158,8 @@ def _puts(run: Run) -> str:
     _require_long_rounds(run, published.PUT)
     figures = (("puts per second", "per_s"), ("CPU time per put, µs", "cpu_us"), ("p99, ms", "p99_ms"))
     rows = [Comparison(label, run.results(published.PUT), figure) for label, figure in figures]
-    return _value_table("One member, 100 clients", rows)
+    cells = [[row.label, *map(row.value, BUILDS), row.etcd_value(), row.ratio()] for row in rows]
+    return markdown_table(["One member, 100 clients", "Uncompiled", "Compiled", ETCD, "Ratio, compiled"], cells)
 
 
 def _throughput_cell(run: Run, line: Line, build: str) -> str:

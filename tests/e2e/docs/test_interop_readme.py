@@ -87,7 +87,7 @@ def test_the_headline_figures_are_those_of_the_performance_page() -> None:
 
     assert english == chinese
     assert cpu == first_row("kubernetes", "CPU time")["Ratio"]
-    assert puts == pytest.approx(first_row("throughput", "put, 100 clients")["Compiled"], abs=0.05)
+    assert puts == pytest.approx(first_row("puts", "puts per second")["Ratio, compiled"], abs=0.05)
     used = first_row("memory", "one member")
     assert memory == pytest.approx(used["Compiled"] / used["etcd"], rel=0.1)
     rows = [first_row("recovery", f"{gib:g} GiB: {LABELS[name]}") for name, gib in RECOVERY_HEADLINES]
