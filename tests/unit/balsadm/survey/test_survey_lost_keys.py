@@ -109,7 +109,8 @@ def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_i
 
 
 @pytest.mark.parametrize(
-    ("voters", "remaining", "is_doubtful"), [("123", "12", False), ("123", "14", True), ("13", "1", False)]
+    ("voters", "remaining", "is_doubtful"),
+    [("123", "12", False), ("123", "14", True), ("13", "1", True), ("1", "1", False)],
 )
 def test_a_removal_by_a_quorum_leaves_no_write_behind(voters, remaining, is_doubtful):
     member = replace(MEMBER, member_id=3, members=tuple(KnownMember(name=id, id=id) for id in voters))

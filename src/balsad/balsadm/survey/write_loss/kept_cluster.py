@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.member_files.histories import Match, was_removed_by_quorum
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
@@ -49,8 +48,8 @@ class KeptCluster(Kept):
         """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
         if not self.is_former_member or position.has_own_removal or f"{position.member_id:x}" in position.removed:
             return False
-        if len(position.voters) == quorum_of(len(position.voters)):
-            return False  # each voter has received every acknowledged write
+        if len(position.voters) == 1:
+            return False  # a learner has only what its single voter has sent
         if was_removed_by_quorum(position, self.cluster_id, self.member_ids):
             return False
         return position.has_writes and not (self.has_last_write and position.has_exact_revision)
