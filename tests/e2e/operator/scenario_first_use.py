@@ -117,7 +117,7 @@ def cloned_data(operator):
     clone.write("/srv/clone", packed)
     clone.run(f"cd {data} && rm -r member && base64 -d /srv/clone | tar -xzpf - && systemctl --no-block start etcd")
     wait_until(lambda: clone.run("ss -Hltn sport = 2379").strip(), "the clone listens")
-    for _ in range(2):  # unless it has already crashed, the clone must be stopped by hand
+    for _ in range(3):  # unless it has already crashed, the clone is stopped by hand, and then the original restarted
         done = subprocess.run(
             [*BALSADM, f"--endpoints={client_url(cluster.members[0])}", "recover", "--yes", "-w", "json"],
             stdout=subprocess.PIPE,

@@ -27,6 +27,7 @@ from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.surveys import (
+    CLONE,
     EXAMINED,
     EXAMPLES,
     FORKED,
@@ -97,6 +98,15 @@ def test_a_member_that_has_the_name_of_its_never_joined_clone_is_restarted():
     facts = survey("up", "up", "unstarted")
     clone = replace(EXAMINED, data=DataState.OUTDATED, data_of="1", installed_name="m1", stop_command="stop it")
 
+    assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
+
+
+def test_the_original_is_not_restarted_while_the_leader_follows_the_log_of_its_clone():
+    facts = survey("up", "up", "unstarted")
+    led = replace(facts, members=(replace(facts.members[0], role="leader"), *facts.members[1:]))
+    clone = replace(CLONE, installed_name="m2", is_running=True)
+
+    assert situations(with_last(led, name="3", host=clone))[0].command == "stop it"
     assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
 
 

@@ -32,9 +32,11 @@ def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: M
     needs_restart = original.start and _is_renamed(original, clone)
     if not needs_restart:
         return [clone.host.stop_command] if clone.host.is_running else []
-    if clone.host.is_running or original.host.is_running or leader is None:
+    # Until it steps down or restarts, a leader remembers the clone's longer log, and the original exits on that.
+    if clone.host.is_running and leader is not None:
+        return [clone.host.stop_command]  # the next survey shows whether the leader and the original are still up
+    if original.host.is_running or leader is None:
         return [clone.host.stop_command, original.start]
-    # Both are stopped. Until it restarts, the leader remembers the clone's longer log, and the original exits on that.
     return [leader.start, original.start] if leader.start else [original.start]
 
 

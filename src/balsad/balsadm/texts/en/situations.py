@@ -147,7 +147,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.stopped": "The data of {members} is in place, so a start is enough and loses no write:",
     "situation.failed": "The data of {members} is in place. Correct the cause of the error; then a start is enough:",
     "otherwise.clone": "Then: {command}",
-    "situation.clone": "{members} has run on a copy of the data of {original}, and so has acted as that member. Stop the copy; if it has overwritten the original's name and client URL, restart the original too. If both are stopped, the leader needs a restart first, which interrupts writes briefly:",
+    "situation.clone": "{members} has run on a copy of the data of {original}, and so has acted as that member. The copy must stop. If it has overwritten the original's name and client URL, the original then needs a restart, and possibly the leader too. Writes may fail until the original is back, so continue without a pause:",
     "otherwise.skips-writes": "Then: {command}",
     "situation.skips-writes": "etcd was started on {members} with a db file but without its WAL. The keys in that file can be kept. First stop etcd there:",
     "evidence.log-truncated": "its log ends at entry {index}, but its db file has applied entry {applied}",

@@ -147,7 +147,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.stopped": "{members} 的数据仍在，只需启动即可，不会丢失写入：",
     "situation.failed": "{members} 的数据仍在。请排除出错的原因，然后启动即可：",
     "otherwise.clone": "然后：{command}",
-    "situation.clone": "{members} 曾在 {original} 的数据副本上运行，因而冒用了该成员的身份。请停止该副本；如果它已覆盖原成员的名称和客户端 URL，还需重启原成员。如果两者都已停止，需先重启 leader，写入会短暂中断：",
+    "situation.clone": "{members} 曾在 {original} 的数据副本上运行，因而冒用了该成员的身份。必须停止该副本。如果它已覆盖原成员的名称和客户端 URL，随后还需重启原成员，可能也需重启 leader。原成员恢复之前写入可能失败，请连续执行各步：",
     "otherwise.skips-writes": "然后：{command}",
     "situation.skips-writes": "{members} 上的 etcd 启动时有 db 文件，但没有对应的 WAL。该文件中的键可以保留。请先停止那里的 etcd：",
     "evidence.log-truncated": "它的日志止于条目 {index}，但 db 文件已应用到条目 {applied}",
