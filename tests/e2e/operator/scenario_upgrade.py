@@ -108,7 +108,7 @@ def round_trip(cluster: TlsCluster) -> None:
     before, target = configuration(cluster), f"--target={cluster.folder}/backups"
     (cluster.folder / "backups").mkdir()
     follower = subprocess.Popen([f"{sys.prefix}/bin/balsadm", "backup", "follow", target], stdout=sys.stderr)
-    wait_until(lambda: any((cluster.folder / "backups").rglob("*.json")), "the first backup", timeout_s=120)
+    wait_until(lambda: any((cluster.folder / "backups").glob("*/manifest.json")), "the first backup", timeout_s=120)
     steps = [
         (("--to", release(cluster, "3.6")), HELD, "3.5"),
         (("--finalize",), NEW, "3.6"),
@@ -366,7 +366,7 @@ def guard_sends_no_alert(cluster: TlsCluster) -> None:
         with (cluster.folder / "clusters.toml").open("a") as config:
             config.write(f'[clusters.prod.backup]\ntarget = "{cluster.folder}/backups"\n{webhook.toml()}')
         with running_guard(cluster.folder / "guard"):
-            wait_until(lambda: any((cluster.folder / "backups").rglob("manifest.json")), "the guard's first backup")
+            wait_until(lambda: any((cluster.folder / "backups").glob("*/manifest.json")), "the guard's first backup")
             upgrade(cluster, "--to", release(cluster, "3.6"))
             upgrade(cluster, "--finalize")
             assert_state(cluster, NEW, "3.6")

@@ -91,7 +91,7 @@ def test_a_reload_adds_channels_and_an_invalid_file_is_one_alert_over_a_restart(
 
 def test_changes_are_encrypted_once_recipients_are_added(config, etcd, tmp_path):
     def files():
-        return {path for path in (tmp_path / "target").rglob("[0-9]*-[0-9]*-*") if "changes" in path.parts}
+        return set((tmp_path / "target" / "changes").rglob("[0-9]*-[0-9]*-*"))
 
     def store_a_change():
         before = files()
@@ -109,7 +109,7 @@ def test_changes_are_encrypted_once_recipients_are_added(config, etcd, tmp_path)
 def test_the_only_guard_alerts_although_backup_follow_is_the_active_archiver(config, hook, tmp_path):
     append(config, hook.toml())
     with running_guard(tmp_path / "follow", (*BALSADM, "backup", "follow")) as follow:
-        follow.wait(lambda: list((tmp_path / "target").rglob("manifest.json")))
+        follow.wait(lambda: list((tmp_path / "target").glob("*/manifest.json")))
         with running_guard(tmp_path / "state") as guard:
             guard.wait_for_checks()
             append(config, "not TOML")
