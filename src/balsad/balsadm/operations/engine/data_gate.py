@@ -168,7 +168,10 @@ class DataGate:
             attempt()  # a reboot or an eviction has started a member during the transfer
 
     def advise_merge(self, hosts: Sequence[MemberHost]) -> None:
-        """After the operation, say how to get back the keys that only a discarded history has."""
+        """After the operation, say how to get back the keys that only a discarded history has.
+
+        It gives no number: the plan has counted them, and the member may have accepted more until its stop.
+        """
         host_of = {host.name: host for host in hosts if supervisor_of(host).is_data_reachable_while_running}
         for loss in self._announced.keys:
             if (host := host_of.get(loss.members[0])) is None:
@@ -176,9 +179,9 @@ class DataGate:
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
             if loss.can_be_merged:
                 command = self._output.advice(command_line("balsadm", "restore", copy, "--merge"))
-                self._output.say("key-loss.merge", member=host.name, count=loss.own.count, command=command)
+                self._output.say("key-loss.merge", member=host.name, command=command)
             elif loss.own.count:
-                self._output.say("key-loss.by-prefix", count=loss.own.count, copy=command_line(copy))
+                self._output.say("key-loss.by-prefix", copy=command_line(copy))
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
         """The positions of the members that still have their old data, if it may be moved aside."""
