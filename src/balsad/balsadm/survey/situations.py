@@ -105,7 +105,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             clones.cloned_members,
             (Id.CLONE,),
             "A member has run on a copy of another member's data",
-            "Stop it, restart the other, and run `recover` again",
+            "Stop it, and run `recover` again, which names the members to restart",
         ),
         TableRule(
             unexamined.unread_hashes,
