@@ -14,6 +14,7 @@ from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
+from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
 from balsad.balsadm.operations.engine.runner import Runner, kind_of
@@ -226,6 +227,16 @@ def test_a_rebuild_records_which_keys_of_both_apis_it_keeps_and_loses(tmp_path: 
     assert [(loss.member, loss.count, loss.prefixes) for loss in lost.v2] == [("m1", 1, ("/later",))]
     assert of_plain(LostWrites, {"v2": [{"member": "m3", "count": None, "prefixes": []}]}).v2[0].count is None
     assert (keys.own.names, keys.deleted.names, keys.can_be_merged) == (("/orders/1",), ("/jobs/1",), True)
+    assert keys.objects is None
+
+
+def test_a_rebuild_records_the_kubernetes_objects_that_it_loses() -> None:
+    stored = {"root": "/k", "missing": ["/k/secrets/shop/a"], "changed": [], "unnamed_count": 2}
+
+    assert of_plain(LostObjects, stored).commands("/old") == {
+        "objects.missing": ["balsadm k8s undo secrets a -n shop --etcd-prefix /k --at /old"],
+        "objects.unnamed": ["balsadm diff /k/ --from /old"],
+    }
 
 
 def test_the_plan_of_a_defragmentation_has_its_hosts_and_the_size_of_the_copy(tmp_path: Path) -> None:

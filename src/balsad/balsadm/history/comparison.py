@@ -28,7 +28,7 @@ from __future__ import annotations
 
 import hashlib
 import struct
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeVar
 
@@ -37,6 +37,7 @@ from balsad.balsadm.history.merge_marker import marked_revision
 T = TypeVar("T")
 _ENTRY: Final = struct.Struct("<qqq?6s")
 """31 bytes, which fill the 64 that Python allocates for them."""
+_SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
 
 
 class Entry(NamedTuple):
@@ -56,6 +57,12 @@ def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int
 
 def _unpack(packed: bytes) -> Entry:
     return Entry(*_ENTRY.unpack(packed))
+
+
+def kubernetes_roots(keys: Iterable[bytes]) -> tuple[str, ...]:
+    """The --etcd-prefix of each Kubernetes API server. Each creates the namespace kube-system below its own."""
+    roots = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys if key.endswith(_SYSTEM_NAMESPACE))
+    return tuple(sorted(root.decode(errors="replace") for root in roots))
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +92,8 @@ class Side:
     """The keys that only this side has created or changed."""
     leased: Sequence[bytes] = ()
     """Those of `own` that have a lease."""
+    rewritten: Sequence[bytes] = ()
+    """The own keys and conflicts that both sides have, with different values."""
     further: Sequence[bytes] = ()
     """The conflicts in which this side's version can follow from the other's, which may not have written at all."""
     deleted: Sequence[bytes] = ()
@@ -97,6 +106,8 @@ class Side:
     leases: frozenset[int] | None = None
     own_v2: Sequence[bytes] = ()
     """Its own keys of the v2 API, without those that have a TTL. Only `with_v2` compares them."""
+    kubernetes_roots: tuple[str, ...] = ()
+    """Empty unless it is Kubernetes' data."""
 
     @property
     def own_count(self) -> int:
@@ -274,7 +285,7 @@ def _unmatched_revisions(side: KeySet, other: KeySet) -> set[int]:
 
 def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[bytes]) -> Side:
     """Classify the keys of one side. Those that both sides have changed are added to `conflicts`."""
-    own, further = [], []
+    own, rewritten, further = [], [], []
     for key, entry, other_entry in _differing(side, other):
         if other_entry is None:
             is_own = not _has_deleted(other, entry, common)
@@ -282,6 +293,8 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
             continue
         else:
             is_own = other_entry.mod_revision <= common
+            if entry.mod_revision > common:
+                rewritten.append(key)
         if is_own:
             own.append(key)
         elif entry.mod_revision > common:
@@ -300,12 +313,14 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
         key_count=len(side.entries),
         own=own,
         leased=[key for key in own if _unpack(side.entries[key]).is_leased],
+        rewritten=sorted(rewritten),
         further=sorted(further),
         deleted=sorted(deleted),
         may_be_earlier_state=_continues(other, side),
         users=_only_in(side.users, other.users),
         roles=_only_in(side.roles, other.roles),
         leases=_only_in(side.leases, other.leases),
+        kubernetes_roots=kubernetes_roots(side.entries),
     )
 
 

@@ -6,14 +6,31 @@ from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.comparison import KeySet, kubernetes_roots
 from balsad.balsadm.history.objects import ROOT, directory_of
 
 CLAIMS: Final = "persistentvolumeclaims"
 VOLUMES: Final = "persistentvolumes"
-_NAMESPACES: Final = "namespaces"
+NAMESPACES: Final = "namespaces"
 _DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
-_SYSTEM_NAMESPACE: Final = b"/namespaces/kube-system"
+_MAINTAINED: Final = frozenset(
+    {
+        "pods",
+        "replicasets",
+        "controllerrevisions",
+        "services/endpoints",
+        "endpointslices",
+        "ipaddresses",
+        "ranges",
+        "events",
+        "leases",
+        "masterleases",
+        "peerserverleases",
+        "minions",
+        "csinodes",
+        "volumeattachments",
+    }
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,15 +41,17 @@ class ObjectLayout:
 
     @classmethod
     def of(cls, keys: KeySet) -> ObjectLayout:
-        """Each API server creates the namespace kube-system below its --etcd-prefix."""
-        roots = (key.removesuffix(_SYSTEM_NAMESPACE) for key in keys.entries if key.endswith(_SYSTEM_NAMESPACE))
-        return cls((*(root.decode(errors="replace") for root in roots), ROOT))
+        return cls((*kubernetes_roots(keys.entries), ROOT))
 
     def directory(self, key: bytes) -> str | None:
         """That of an object's kind; None for any other key."""
         text = key.decode(errors="replace")
         root = self._root(text)
         return None if root is None else directory_of(text, root)[0]
+
+    def is_maintained(self, key: bytes) -> bool:
+        """Whether Kubernetes itself creates and replaces the objects of this kind."""
+        return self.directory(key) in _MAINTAINED
 
     def parents(self, key: bytes) -> list[bytes]:
         """The keys that an object's namespace and the definition of its kind would have."""
@@ -41,7 +60,7 @@ class ObjectLayout:
             return []
         directory, namespace, _ = directory_of(text, root)
         group, _, plural = directory.partition("/")
-        return [f"{root}/{_NAMESPACES}/{namespace}".encode(), f"{root}/{_DEFINITIONS}/{plural}.{group}".encode()]
+        return [f"{root}/{NAMESPACES}/{namespace}".encode(), f"{root}/{_DEFINITIONS}/{plural}.{group}".encode()]
 
     def related_key(self, key: bytes, *names: str) -> bytes:
         """The key of another object of the same API server, from its directory, any namespace, and its name."""
@@ -60,9 +79,9 @@ class ObjectLayout:
         parents, contents, volumes, new_namespaces = [], [], [], []
         for key in keys:
             directory = self.directory(key)
-            if directory == _NAMESPACES and key in missing:
+            if directory == NAMESPACES and key in missing:
                 new_namespaces.append(key)
-            elif directory in (_NAMESPACES, _DEFINITIONS):
+            elif directory in (NAMESPACES, _DEFINITIONS):
                 parents.append(key)
             elif directory == VOLUMES:
                 volumes.append(key)

@@ -92,6 +92,8 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
         definition, secret, namespace = (after[key].mod_revision for key in OBJECTS)
         assert definition < secret < namespace
         assert balsadm("recover").code == 0
+        going_back = balsadm("recover", "--from", old, "--dry-run", "-w", "json")
+        assert (going_back.code, len(going_back.json["result"]["steps"])) == (0, 1), going_back.out
 
         cluster.begin_anew()
 

@@ -15,6 +15,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, quorum_of
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.readings.host import DataState, Obstacle, Rival
@@ -26,6 +27,7 @@ from balsad.balsadm.survey.table.situation import Question, SituationId
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.client.messages import Member
 from tests.kit.balsadm.compared_copies import own_keys
+from tests.kit.balsadm.key_histories import History
 from tests.kit.balsadm.surveys import (
     CLONE,
     EXAMINED,
@@ -80,6 +82,39 @@ def test_a_merge_is_advised_but_never_run():
 
     assert (situation.action, situation.otherwise) == (None, "balsadm recover --from m1")
     assert situation.way_back == "balsadm recover --from /saved.db --dry-run"
+
+
+def test_a_full_database_is_treated_before_a_merge_is_offered():
+    assert situations(survey("up", copies=(FORKED,), alarms={"1": "NOSPACE"}))[0].id is SituationId.FULL
+
+
+def test_single_objects_are_offered_instead_of_a_merge_of_kubernetes_data():
+    web, dropped = b"/registry/deployments/default/web", b"/registry/deployments/default/dropped"
+    shared = History().write(dict.fromkeys([b"/registry/namespaces/kube-system", web, dropped], b"old"))
+    lost = shared.fork().write({web: b"new spec", dropped: None})
+    for name in (b"namespaces/shop", b"secrets/shop/a", b"secrets/default/b", b"pods/default/p", b"leases/default/l"):
+        lost.write({b"/registry/" + name: b"new"})
+    comparison = compare(shared.fork().write(dict.fromkeys([web, dropped], b"new status")).keys(), lost.keys())
+
+    situation = situations(survey("up", copies=(replace(FORKED, comparison=comparison),)))[0]
+
+    assert situation.command == "balsadm recover --from m1"
+    assert situation.otherwise == "balsadm recover --from /saved.db --dry-run"
+    assert situation.objects.commands("/saved.db") == {
+        "objects.missing": [
+            "balsadm k8s undo namespaces shop --at /saved.db",
+            "balsadm k8s undo secrets b -n default --at /saved.db",
+        ],
+        "objects.changed": ["balsadm rollback /registry/deployments/default/web --to /saved.db"],
+    }
+
+
+@pytest.mark.parametrize("is_marked", [True, False], ids=["merged", "given up by a rebuild"])
+def test_a_merged_copy_can_still_be_chosen(is_marked):
+    facts = survey("up", copies=(replace(FORKED, comparison=None, is_settled=True, is_marked=is_marked),))
+
+    assert situations(facts)[0].id is SituationId.HEALTHY
+    assert isinstance(situations(facts, Answers(source="/saved.db"))[0].action, RestoreCopy) is is_marked
 
 
 def test_the_operators_choice_overrules_the_majority_of_hashes():

@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -79,6 +80,9 @@ class _Terminal:
         ignored = [finding for finding in ignored_flags(report.visits) if finding.about in situation.members]
         say_evidence(self.output, [*errors, *ignored])
         show_copies(self.output, report.facts, situation.copies)
+        if situation.objects and situation.action is None:
+            for line in situation.objects.lines(situation.members[0], self.context.text, self.output.advice):
+                self.output.line(line)
 
     def _say_diagnosis(self, report: Report, situation_id: SituationId) -> None:
         """Members that all respond do not make a cluster healthy."""
@@ -152,7 +156,10 @@ class _Terminal:
             self.output.line(
                 "    " + self.context.text("copy.way-back", command=self.output.advice(situation.way_back))
             )
-        self.output.record_next(list(filter(None, (situation.command, situation.otherwise, situation.way_back))))
+        commands = [situation.command, situation.otherwise, situation.way_back]
+        if situation.objects:
+            commands += chain.from_iterable(situation.objects.commands(situation.members[0]).values())
+        self.output.record_next(list(filter(None, commands)))
 
     def conclude(self, report: Report, *, has_changed: bool) -> None:
         facts = report.facts

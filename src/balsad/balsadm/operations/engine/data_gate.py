@@ -177,7 +177,11 @@ class DataGate:
             if (host := host_of.get(loss.members[0])) is None:
                 continue
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
-            if loss.can_be_merged:
+            if loss.objects is not None:
+                if loss.own.count or loss.conflicts.count:
+                    for line in loss.objects.lines(copy, self._output.text, self._output.advice):
+                        self._output.line(line)
+            elif loss.can_be_merged:
                 command = self._output.advice(command_line("balsadm", "restore", copy, "--merge"))
                 self._output.say("key-loss.merge", member=host.name, command=command)
             elif loss.own.count:

@@ -67,7 +67,9 @@ def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
             _open_compressed_snapshots(search, scratch)
         current = Current.find(search)  # after all copies, or one of them could seem ahead of a running cluster
         discarded = _count_discarded(search, current)
-        return _facts_with(search, _relate_all(search, current, backups), discarded)
+        marks = current.data.choices.marks if current is not None else frozenset()
+        copies = [replace(copy, is_marked=copy.mark in marks) for copy in _relate_all(search, current, backups)]
+        return _facts_with(search, copies, discarded)
 
 
 def _open_compressed_snapshots(search: CopySearch, scratch: ExitStack) -> None:

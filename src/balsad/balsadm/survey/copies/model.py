@@ -124,6 +124,8 @@ class DataCopy(_Content):
     """The name of the later copy."""
     is_settled: bool = False
     """Whether other data was chosen, or it is too old to matter. It then blocks nothing."""
+    is_marked: bool = False
+    """Whether the operator has merged or declined this very copy."""
     is_leftover: bool = False
     """Whether it is a file whose last write is over a week old."""
 

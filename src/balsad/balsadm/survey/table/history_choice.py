@@ -6,6 +6,7 @@ Only the operator knows which history the applications need, so the rule has an 
     theirs could not be compared             a command that reads it
     this survey compares no keys             `balsadm recover`
     theirs is a file that can be merged      `restore COPY --merge`, unless a second cluster serves
+    the same, but it has Kubernetes' data    `recover --from` with ours, and commands for single objects
     theirs is one member, with fewer keys    `recover member`, unless it serves a second cluster
     otherwise                                `recover --from`, with the side that keeps more keys
 
@@ -22,6 +23,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
@@ -62,6 +64,8 @@ def other_histories(case: Case) -> Iterator[Situation]:
 
     situation = _advise(case, our_copy(case.facts, our_members), others)
     if situation is not None:
+        if action is None and (situation.way_back or situation.objects):  # a full database accepts no key
+            yield from members.nospace_alarm(case)
         yield replace(situation, action=action).with_facts(ours=", ".join(names_of(our_members)))
 
 
@@ -86,8 +90,11 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
         return replace(choice, command=RECOVER, otherwise="").with_facts(variant="unread")
 
     if should_merge and facts.has_quorum:
-        merge = command_line("balsadm", "restore", theirs.name, "--merge")
         go_back = recover_with("--from", theirs.name, "--dry-run")
+        if theirs.comparison and (objects := find_lost_objects(theirs.comparison.theirs)):
+            choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=keep_ours, otherwise=go_back)
+            return replace(choice, objects=objects).with_facts(variant="objects")
+        merge = command_line("balsadm", "restore", theirs.name, "--merge")
         choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep_ours, way_back=go_back)
         return choice.with_facts(variant="merge")
 

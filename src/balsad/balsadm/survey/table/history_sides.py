@@ -39,12 +39,23 @@ def competing_copies(case: Case) -> list[DataCopy]:
 
 
 def _competes(case: Case, copy: DataCopy) -> bool:
-    if not copy.needs_decision:
+    if not copy.needs_decision and not _is_chosen_after_all(case, copy):
         return False  # the cluster has all its writes, or it is declined, outdated or another cluster's
     if case.can_serve:
         return True
     # A new cluster is needed. `best_source.py` then chooses among the files and the damaged members.
     return copy.is_server and not copy.is_damaged
+
+
+def _is_chosen_after_all(case: Case, copy: DataCopy) -> bool:
+    """Whether `--from` names a file that was merged or declined.
+
+    A rebuild clears the marks, so repeating the command does not restore the file a second time.
+    """
+    if not case.answers.source or not copy.is_marked or copy.is_server:
+        return False
+    names = {name.removesuffix("/member") for name in (copy.name, copy.path)}
+    return case.answers.source.rstrip("/").removesuffix("/member") in names
 
 
 def _failed_comparison_order(copy: DataCopy) -> int:

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.table.actions import Operate, RecoveryAction
 
@@ -113,6 +114,8 @@ class Situation:
     facts: Mapping[str, object] = field(default_factory=dict)
     way_back: str = ""
     """If `command` merges a copy: the command that replaces the cluster's data with it instead."""
+    objects: LostObjects | None = None
+    """The Kubernetes objects that the copy `members[0]` can bring back."""
 
     def with_facts(self, **facts: object) -> Situation:
         """Return a copy with more values for its text. `variant` selects the text `situation.ID.VARIANT`."""

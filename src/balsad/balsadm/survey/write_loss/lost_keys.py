@@ -21,6 +21,7 @@ from typing import Final
 
 from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
@@ -58,6 +59,7 @@ def describe_loss(
         is_other_history=False,
         may_be_earlier_state=theirs.may_be_earlier_state,
         can_be_merged=shares_history and has_own_key_without_lease,
+        objects=find_lost_objects(theirs),
     )
     match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):
         case _Proof.KEYS:

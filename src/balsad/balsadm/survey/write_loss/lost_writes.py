@@ -11,6 +11,7 @@ from enum import StrEnum
 from typing import Any
 
 from balsad.balsadm.base.plain import STORED_AS
+from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
 
 
@@ -117,6 +118,8 @@ class KeyLoss:
     """Whether the member may be just an earlier state of the kept data."""
     can_be_merged: bool
     """Whether it shares some history with the kept data, and has own keys without a lease."""
+    objects: LostObjects | None = None
+    """Set for Kubernetes' data, of which no merge is advised."""
 
     @property
     def may_be_deleted(self) -> bool:

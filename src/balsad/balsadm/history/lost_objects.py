@@ -1,0 +1,78 @@
+"""The Kubernetes objects that a copy can bring back, with the command for each. It is pure.
+
+This takes the place of the advice to merge. Controllers rewrite objects at once, so a merge by key would restore a
+ConfigMap and leave its Deployment, and create a state that never existed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.comparison import Side
+from balsad.balsadm.history.object_layout import NAMESPACES, ObjectLayout
+from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
+from balsad.balsadm.texts import Texts
+
+_NAMED_MAX: Final = 5
+_NAMED_FIRST: Final = (NAMESPACES, "deployments", "statefulsets", "daemonsets")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostObjects:
+    """The keys of the first objects, without those that Kubernetes maintains itself. Journals store it."""
+
+    root: str
+    missing: tuple[str, ...]
+    """Only the copy has them. A namespace stands for its contents."""
+    changed: tuple[str, ...]
+    """Both sides have them, and the copy has changed them."""
+    unnamed_count: int
+
+    def commands(self, copy: str) -> dict[str, list[str]]:
+        """The commands for the copy of this name, by the ID of the text that says when to run them."""
+        commands = {
+            "objects.missing": [self._undo_command(key, copy) for key in self.missing],
+            "objects.changed": [command_line("balsadm", "rollback", key, "--to", copy) for key in self.changed],
+        }
+        if self.unnamed_count:
+            commands["objects.unnamed"] = [command_line("balsadm", "diff", f"{self.root}/", "--from", copy)]
+        return {text_id: lines for text_id, lines in commands.items() if lines}
+
+    def lines(self, copy: str, texts: Texts, advice: Callable[[str], str]) -> Iterator[str]:
+        """The advice as it is printed. `advice` completes a command for the selected cluster."""
+        for text_id, commands in self.commands(copy).items():
+            yield texts(text_id, name=copy, count=self.unnamed_count)
+            yield from (f"    {advice(command)}" for command in commands)
+
+    def _undo_command(self, key: str, copy: str) -> str:
+        directory, namespace, name = directory_of(key, self.root)
+        flags = ["-n", namespace] if namespace else []
+        if self.root != ROOT:
+            flags += ["--etcd-prefix", self.root]
+        return command_line("balsadm", "k8s", "undo", kind_name(directory), name, *flags, "--at", copy)
+
+
+def find_lost_objects(copy: Side) -> LostObjects | None:
+    """Describe the copy's side of a comparison. None if it is not Kubernetes' data."""
+    if not copy.kubernetes_roots:
+        return None
+    root = copy.kubernetes_roots[0]
+    layout = ObjectLayout((root,))
+
+    def users_objects(keys: Iterable[bytes]) -> list[str]:
+        chosen = [key for key in keys if layout.directory(key) is not None and not layout.is_maintained(key)]
+        chosen.sort(key=lambda key: (layout.directory(key) not in _NAMED_FIRST, b"/kube-system/" in key, key))
+        return [key.decode(errors="replace") for key in chosen]
+
+    absent = set(copy.own).difference(copy.leased, copy.rewritten)
+    missing = users_objects(key for key in absent if absent.isdisjoint(layout.parents(key)))
+    changed = users_objects(copy.rewritten)
+    return LostObjects(
+        root=root,
+        missing=tuple(missing[:_NAMED_MAX]),
+        changed=tuple(changed[:_NAMED_MAX]),
+        unnamed_count=len(missing[_NAMED_MAX:]) + len(changed[_NAMED_MAX:]),
+    )
