@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.kit.balsadm.model import checks
+from tests.kit.balsadm.model import actions, checks, targets
 from tests.kit.balsadm.model.planted import PLANTED, PlantedFault
-from tests.kit.balsadm.model.seeds import run_seed
+from tests.kit.balsadm.model.seeds import new_world, run_seed
 from tests.kit.balsadm.model.servers import OldRealServer, RealServer
 from tests.kit.processes.variants import long, soak
 from tests.kit.tiers import sized
@@ -31,6 +31,18 @@ def seeds() -> range:
 @pytest.mark.parametrize("seed", [seeds()[0], *long(*seeds()[1:4]), *soak(*seeds()[4:])])
 def test_a_restore_returns_the_right_data_or_refuses(seed: int, tmp_path: Path) -> None:
     run_seed(seed, tmp_path)
+
+
+@pytest.mark.long
+def test_retention_keeps_what_a_damaged_backup_needs_when_it_is_put_back(tmp_path: Path) -> None:
+    with new_world(2, tmp_path) as world:
+        cluster = world.clusters[0]
+        for action in (actions.idle, actions.write, actions.idle, actions.write, actions.compact, actions.full_backup):
+            actions.perform(world, cluster, action)
+        assert cluster.log.recorded_times
+        for name in ("part-0001", "manifest.json"):
+            oldest = min(file for file in world.files.copy() if file.endswith(name))
+            targets.check_file_put_back(world, cluster, 100, oldest)
 
 
 @pytest.mark.long

@@ -9,6 +9,8 @@ A branch is a run of timelines without a proved break between them. Each branch 
 so a restored or emptied cluster never displaces the backups from before. Each branch also keeps its last verified
 backup, and the backup that its end is restored from, until `keep.replaced` after it has ended. The backups
 that point-in-time recovery needs within `keep.changes` are kept whatever the other rules say.
+
+Damage never makes retention remove more, because the operator may put a good file back.
 """
 
 from __future__ import annotations
@@ -58,7 +60,19 @@ class Keep:
 
 
 def kept(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
-    """The names of the backups that are retained."""
+    """The names of the backups that are retained: those that are needed now, or once all damage is repaired."""
+    names = _needed_backups(history, keep, now)
+    if history.damaged_files or not all(backup.is_complete for backup in history.backups):
+        names |= _needed_backups(replace(history, timelines=tuple(map(_repaired, history.timelines))), keep, now)
+    return names
+
+
+def _repaired(stored: StoredTimeline) -> StoredTimeline:
+    backups = tuple(replace(backup, is_complete=True, damaged_files=()) for backup in stored.backups)
+    return replace(stored, backups=backups, segments=tuple(stored.listed_segments), damaged_segments=())
+
+
+def _needed_backups(history: ClusterHistory, keep: Keep, now: datetime) -> set[str]:
     history = _without_expired_branches(history, keep, now)
     if not keep.is_set:
         return {backup.name for backup in history.backups}
@@ -144,7 +158,7 @@ def expired_segments(history: ClusterHistory, stored: StoredTimeline, before_ms:
     segments = stored.listed_segments
     if stored.backups or stored is history.current:
         return expired(stored.bases, segments, before_ms)
-    return list(segments) if all(segment.time_ms < before_ms for segment in segments) else []
+    return list(segments) if stored.last_time_ms < before_ms else []
 
 
 def expired_records(stored: StoredTimeline, removed: Collection[Segment], before_ms: int) -> list[Record]:
@@ -152,12 +166,12 @@ def expired_records(stored: StoredTimeline, removed: Collection[Segment], before
 
     `removed` are the segments that expire with them.
     """
-    if stored.backups:
+    if stored.backups or stored.last_time_ms >= before_ms:
         before_ms = max((base.time_ms for base in stored.bases if base.time_ms <= before_ms), default=0)
     delays = list(stored.delays)
     if stored.bases and len(removed) < len(stored.listed_segments):
         # A merged segment can reach back to an older backup. Without its delays, their times would seem restorable.
-        oldest_backup_ms = min(base.time_ms for base in stored.bases)
+        oldest_backup_ms = min(backup.manifest.time_ms for backup in stored.backups)
         unrestorable_until_ms = max([oldest_backup_ms, *(segment.time_ms for segment in removed)])
         delays = [delay for delay in delays if delay.time_ms <= unrestorable_until_ms]
     records: list[Record] = [*stored.observations, *delays]

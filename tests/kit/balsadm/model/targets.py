@@ -4,6 +4,7 @@
 13 stale-target    `latest` misses nothing that a reachable target has, and names a target that it cannot read.
 14 damage-hidden   After a command has met damage, `backup list` shows only what can be restored.
 15 retention-loss  Retention leaves each restorable time of its window restorable.
+16 damage-spreads  It does so also for the times that need a damaged file, once a good one is put back.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from __future__ import annotations
 from tests.kit.balsadm.model import actions
 from tests.kit.balsadm.model.checks import Checker, Result, format_ms, require, wait
 from tests.kit.balsadm.model.hosts import Host
-from tests.kit.balsadm.model.store import COPY_URL, URL, Files, MemoryTarget, damage
+from tests.kit.balsadm.model.store import COPY_URL, URL, Files, MemoryTarget, damage, kind_of
 from tests.kit.balsadm.model.world import SKEWS_MS, STEP_MS, ArchiverHost, Cluster, World
 
 FAULTS = ("", "", "", "", "read-only", "unreachable", "unmounted", "damaged", "damaged", "damaged read-only")
@@ -130,3 +131,27 @@ def check_retention(world: World, cluster: Cluster) -> None:
     for time_ms in cluster.log.recorded_times[-2:]:
         if time_ms > world.clock.now_ms - minutes * STEP_MS and after.restore("--at", format_ms(time_ms)).code:
             require(before.restore("--at", format_ms(time_ms)).code, "retention-loss", format_ms(time_ms))
+    check_file_put_back(world, cluster, minutes)
+
+
+def check_file_put_back(world: World, cluster: Cluster, minutes: int, file: str = "") -> None:
+    """Retention runs while a file is known to be damaged."""
+    with world.exclusive:
+        intact = _private(world, world.files)
+    target = _private(world, intact.files)
+    files = [name for name in target.files if kind_of(name) in ("part", "manifest.json", "segment")]
+    if not files:
+        return
+    file = file or world.chance.choice(files[: world.chance.choice((4, len(files)))])
+    damaged = {file: target.files[file]}
+    world.trace.append(f"    in a copy: {damage(damaged, world.chance, damages=('flip', 'truncate'))}")
+    target.files.update(damaged)
+    before, after = _alone(world, cluster, intact), _alone(world, cluster, target)
+    after.run("backup", "verify", "--all")
+    after.run("backup", "prune", "--keep-hourly=1", f"--keep-changes={minutes}m")
+    if file in target.files:
+        target.files[file] = intact.files[file]
+    after.run("backup", "verify", "--all")
+    times = [time_ms for time_ms in cluster.log.recorded_times if time_ms > world.clock.now_ms - minutes * STEP_MS]
+    for time in map(format_ms, sorted({*times[:1], *times[-2:]})):
+        require(not after.restore("--at", time).code or before.restore("--at", time).code, "damage-spreads", time)

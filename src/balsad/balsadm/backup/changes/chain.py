@@ -176,13 +176,10 @@ def spans(bases: Sequence[Base], segments: Sequence[Segment]) -> list[Span]:
 def expired(bases: Sequence[Base], segments: Sequence[Segment], before_ms: int) -> list[Segment]:
     """The oldest segments, as far as no time from `before_ms` on needs them.
 
-    They end at the last full backup before that time, or else at the oldest one. The `joint` of a chain that remains,
-    or that the next segment will begin, is never included.
+    They end at the last full backup before that time. Without one, all are kept: their backup may be damaged, and be
+    put back. The `joint` of a chain that remains, or that the next segment will begin, is never included.
     """
-    if not bases:
-        return []
-    oldest = min(base.revision for base in bases)
-    start = max((base.revision for base in bases if base.time_ms <= before_ms), default=oldest)
+    start = max((base.revision for base in bases if base.time_ms <= before_ms), default=0)
     removable = list(takewhile(lambda segment: segment.last <= start, sorted(segments)))
     if removable and any(base.revision == removable[-1].last for base in bases):
         if len(removable) < len(segments) or removable[-1].time_ms >= before_ms:

@@ -63,8 +63,8 @@ def test_old_segments_are_pruned_but_only_up_to_the_last_full_backup_before_the_
     segments = [seg(1, 50, 10), seg(51, 150, 20), seg(151, 250, 30), seg(251, 300, 40)]
     assert expired([base(60), base(200)], segments, 199_000) == [seg(1, 50, 10)]
     assert expired([base(60), base(200)], segments, 200_000) == [seg(1, 50, 10), seg(51, 150, 20)]
-    assert expired([base(200)], segments, 0) == [seg(1, 50, 10), seg(51, 150, 20)]
-    assert expired([base(200)], segments, 99) == [seg(1, 50, 10), seg(51, 150, 20)]
+    assert expired([base(200)], segments, 0) == []
+    assert expired([base(200)], segments, 99) == []
     assert expired([], segments, 99) == []
 
 
