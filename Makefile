@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo test quick lint lint-types lint-style etcds judges bench compiled soak dist dist-test proto reference docs clean
+.PHONY: help run demo test quick screens lint lint-types lint-style etcds judges bench compiled soak dist dist-test proto reference docs clean
 
 help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
@@ -61,6 +61,9 @@ test: $(VENV)/.ready
 quick: WORKERS = 2
 quick: $(VENV)/.ready
 	$(BIN)/python -m pytest -n $(WORKERS) --dist worksteal tests/unit $(ARGS)
+
+screens: $(VENV)/.ready
+	$(BIN)/python -m pytest tests/unit/balsadm/screens --snapshot-update
 
 etcds judges: $(VENV)/.ready
 	$(BIN)/python -m tests.kit.judges $(ARGS)

@@ -23,6 +23,8 @@ from balsad.balsadm.cli.app import run
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Brief, Detail, Headline, Indented, NextStep
+from balsad.balsadm.texts import Note
 from balsad.ctl.console import Console
 from tests.kit.random_operator import clock, shortcuts
 from tests.kit.random_operator.planted import ACTION, PLANTED, skip_step
@@ -195,7 +197,7 @@ def _report_progress(report):
 
 def _report_messages(report):
     """The second plan is muted, so the user does not see what it says."""
-    muted, report_findings, is_muted = Output.muted, Output.report, False
+    muted, report_findings, record, is_muted = Output.muted, Output.report, Output.record, False
 
     @contextmanager
     def mute(output):
@@ -218,11 +220,26 @@ def _report_messages(report):
 
         return print_and_report
 
-    def print_and_report_findings(output, *findings):
+    def record_and_report(output, *findings):
         for finding in findings:
             text = output.text.finding(finding.id, finding.about, finding.facts)
             send(f"finding.{finding.id}", {**finding.facts, "remedy": output.advice(finding.remedy)}, text)
+        record(output, *findings)
+
+    def send_lines(output, items):
+        for line in () if is_muted else output.renderer.lines(items):
+            report("text", line)
+
+    def print_and_report_findings(output, *findings):
+        send_lines(output, map(output.as_typed, findings))
         report_findings(output, *findings)
+
+    def show(output, shown):
+        """The operator reads the brief output. The oracle also checks the statements of the verbose one."""
+        items = [*shown.situation, *shown.plan, *shown.cost, *shown.result, *map(output.as_typed, shown.next_steps)]
+        for note in filter(None, map(_note_of, items)):
+            send(note.text_id, note.facts, note.written(output.text))
+        send_lines(output, items)
 
     def reporting_text(method):
         def print_and_report(output, text="", *style):
@@ -235,6 +252,20 @@ def _report_messages(report):
     Output.line, Output.log = reporting_text(Output.line), reporting_text(Output.log)
     Output.say, Output.note = reporting(Output.say), reporting(Output.note)
     Output.muted, Output.report = mute, print_and_report_findings
+    Output.record, Output.show = record_and_report, show
+
+
+def _note_of(item):
+    match item:
+        case Note():
+            return item
+        case Headline():
+            return item.note
+        case NextStep(condition=Note(text_id, facts)):
+            return Note(text_id, {**facts, "command": item.command})
+        case Indented() | Detail() | Brief():
+            return _note_of(item.item)
+    return None
 
 
 def _shift_clock(offset_s):

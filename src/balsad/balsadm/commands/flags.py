@@ -88,6 +88,7 @@ def common_flags() -> list[Flag]:
         Flag(DURATION, "command-timeout", 5 * _SECOND_NS, ""),
         text("discovery-srv", "d"),
         text("write-out", "w", "simple"),
+        switch("verbose", "v"),
         text("lang"),
         switch("schema"),
     ]

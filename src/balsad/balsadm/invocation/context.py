@@ -49,6 +49,7 @@ class Context:
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
         self.output = Output(console, self.text, format=output_format, command=name, session=self.session)
+        self.output.is_verbose = self.flags.on("verbose")
         if name.startswith(READ_BACKUPS):
             self.output.backup_flags = self.given("target", "target-option", "identity")
         self.selects_copy = False
@@ -193,8 +194,7 @@ class Context:
         is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
         if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
             raise Problem("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command)
-        for number, step in enumerate(steps, 1):
-            self.output.line(f"  {number}  {step}")
+        self.output.show_plan(steps)
         if self.flags.on("dry-run"):
             raise Done
         if self.flags.on("yes"):

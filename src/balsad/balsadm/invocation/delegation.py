@@ -26,6 +26,7 @@ class DelegatedContext(Context):
         self.session.cluster_name, self.session.runs_in_pods = parent.session.cluster_name, parent.session.runs_in_pods
         self.line = action.line
         self._has_announced = True
+        self.output.continue_report(parent.output)
         self.output.omitted = _SAID_BY_PARENT
         self.output.backup_flags = parent.output.backup_flags
         # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.

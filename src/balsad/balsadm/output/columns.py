@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from unicodedata import east_asian_width
 
 _GAP = "   "
 _CELLS_MIN = 40
 _CELLS_MAX = 120
+_WORD = re.compile(r" *(?:（?[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*(?: %[!-~]*)?)[，。；：、）]*")
 
 
 def width(text: str) -> int:
@@ -56,12 +58,19 @@ def terminal_width() -> int:
     return min(max(shutil.get_terminal_size().columns, _CELLS_MIN), _CELLS_MAX)
 
 
-def wrap(text: str, cells: int) -> list[str]:
-    """Break text into lines at spaces and between Chinese characters, but not before Chinese punctuation."""
+def wrap(text: str, cells: int, whole: re.Pattern[str] | None = None) -> list[str]:
+    """Break text into lines at spaces and between Chinese characters, but not before Chinese punctuation.
+
+    A match of `whole` is not broken.
+    """
     lines = []
     for paragraph in text.split("\n"):
+        spans = [match.span() for match in whole.finditer(paragraph)] if whole else []
+        breaks = [word.start() for word in _WORD.finditer(paragraph)]
+        breaks = [at for at in breaks if not any(start < at < end for start, end in spans)]
         line = ""
-        for word in re.findall(r" *(?:[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*(?: %[!-~]*)?)[，。；：、）]*", paragraph):
+        for start, end in pairwise([*breaks, len(paragraph.rstrip(" "))]):
+            word = paragraph[start:end]
             if line and width(line + word) > cells:
                 lines.append(line)
                 line = word.lstrip()

@@ -8,21 +8,23 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
-from balsad.balsadm.output.columns import boxed, column_lines, terminal_width, width
+from balsad.balsadm.output.columns import terminal_width, width
 from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
-from balsad.balsadm.output.terminal import Color, Colored, paint, printable, printable_json, wants_color
+from balsad.balsadm.output.render import Renderer
+from balsad.balsadm.output.report import Item, NextStep, Report, Steps, Table
+from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.commands import commands_in
 from balsad.ctl.console import Console
 
-_SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
 FORMAT: Final = 1
 """The version of the JSON object. Fields are added, never renamed."""
 
@@ -35,6 +37,19 @@ class SelectedCluster(Protocol):
     def for_this_cluster(self, command: str) -> str: ...
 
 
+@dataclass(slots=True)
+class _Page:
+    """What a command has yet to print, and where it is. All repairs of one run share it."""
+
+    plan: list[Item] = field(default_factory=list)
+    cost: list[Item] = field(default_factory=list)
+    next_steps: list[NextStep | Finding] = field(default_factory=list)
+    part: str = ""
+    """The part of a report to which the last line belongs; empty before the first line."""
+    notes: list[Note] = field(default_factory=list)
+    """Those of `note_once`."""
+
+
 class Output:
     """Messages, tables and findings of one command. With `-w json`, `finish` prints `result` and the findings."""
 
@@ -42,6 +57,8 @@ class Output:
         self.console = console
         self.text = texts
         self.format = format
+        self.is_verbose = False
+        self._page = _Page()
         self.code = 0
         self.result: dict[str, object] = {}
         self.findings: list[dict[str, object]] = []
@@ -61,6 +78,83 @@ class Output:
         self._has_color = wants_color(self._is_terminal, os.environ)
         self._meters: list[ProgressMeter] = []
         """Stages may overlap. Only the one that began last is drawn."""
+
+    # ---- reports
+
+    @property
+    def renderer(self) -> Renderer:
+        cells = terminal_width() if self._is_terminal else None
+        return Renderer(self.text, self.is_verbose, cells, self._has_color, has_boxes=self.format == "table")
+
+    def show(self, report: Report) -> None:
+        """Add to the command's report. The JSON object does not change.
+
+        The situation and the result are printed now. The plan and its cost wait for `show_plan`, and the next steps
+        for `finish`, so the order on the screen does not depend on the order of the calls.
+        """
+        if self.format == "json":
+            return
+        page = self._page
+        self._print_part("situation", report.situation)
+        page.plan += report.plan
+        page.cost += report.cost
+        if report.result:
+            self.show_plan(())
+            self._print_part("result", report.result)
+        for step in map(self.as_typed, report.next_steps):
+            if step not in page.next_steps:
+                page.next_steps.append(step)
+
+    def show_plan(self, steps: Sequence[str]) -> None:
+        """Print the plan with these steps, and then what it costs."""
+        if self.format == "json":
+            return
+        page = self._page
+        self._print_part("plan", [*page.plan, Steps(steps)])
+        self._print_part("cost", page.cost)
+        page.plan, page.cost = [], []
+
+    def show_next_steps(self) -> None:
+        """Print what is left to do. Only a command that does not end, or that asks about it, needs to call this."""
+        self.show_plan(())
+        steps, self._page.next_steps = self._page.next_steps, []
+        self._print_part("next", sorted(steps, key=lambda step: isinstance(step, NextStep) and step.can_wait))
+
+    def continue_report(self, parent: Output) -> None:
+        """Make this the output of a step of another command, which prints the next steps."""
+        self._page = parent._page
+
+    def as_typed(self, step: NextStep | Finding) -> NextStep | Finding:
+        """Return it with its commands for the selected cluster."""
+        if isinstance(step, Finding):
+            return replace(step, remedy=self.advice(step.remedy), otherwise=self.advice(step.otherwise))
+        return replace(step, command=self.advice(step.command))
+
+    def _print_part(self, part: str, items: Iterable[Item]) -> None:
+        if lines := self.renderer.lines(items):
+            if self._page.part not in ("", part):
+                self._print("")
+            self._page.part = part
+            for line in lines:
+                self._print(line)
+
+    # ---- single messages
+
+    def say_detail(self, text_id: str, /, **facts: object) -> None:
+        """`say` for evidence, which the brief output leaves out."""
+        if self.is_verbose or self.format == "json":
+            self.say(text_id, **facts)
+
+    def note_detail(self, text_id: str, /, **facts: object) -> None:
+        """`note` for evidence, which the brief output leaves out."""
+        if self.is_verbose or self.format == "json":
+            self.note(text_id, **facts)
+
+    def note_once(self, text_id: str, /, **facts: object) -> None:
+        """`note`, unless this command has already said the same."""
+        if not self._is_muted and (note := Note(text_id, facts)) not in self._page.notes:
+            self._page.notes.append(note)
+            self.note(text_id, **facts)
 
     def say(self, text_id: str, /, **facts: object) -> None:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
@@ -132,15 +226,7 @@ class Output:
         """Print rows in columns. `names` select the headers `column.NAME`. A cell may be `Colored`."""
         if self.format == "json" or not rows:
             return
-        titles = [self.text(f"column.{name}") for name in names]
-        cells = [tuple(map(self._cell, row)) for row in rows]
-        lines: Iterable[str]
-        if self.format == "table":
-            lines = boxed(titles, cells)
-        else:
-            headers = [[self._paint(title, Color.HEADING) for title in titles]] if header else []
-            lines = ("  " + line for line in column_lines([*headers, *cells]))
-        for line in lines:
+        for line in self.renderer.table(Table(rows, names if header or self.format == "table" else ())):
             self._print(line)
 
     @contextmanager
@@ -166,14 +252,12 @@ class Output:
         self._clear_progress()
         self.console.flush()
 
-    def _cell(self, cell: str) -> str:
-        return self._paint(printable(cell, keep=""), cell.color if isinstance(cell, Colored) else None)
-
     def _paint(self, text: str, color: Color | None) -> str:
         return paint(text, color) if self._has_color else text
 
     def _print(self, line: str) -> None:
         self._clear_progress()
+        self._page.part = self._page.part or "situation"
         self.console.print(line)
         if self._is_terminal:
             self.console.flush()
@@ -198,28 +282,25 @@ class Output:
 
     def report(self, *findings: Finding) -> None:
         """Print findings and add them to the JSON object. A finding of severity `error` makes the command fail."""
+        self.record(*findings)
+        if self.format != "json":
+            for line in self.renderer.lines(map(self.as_typed, findings)):
+                self._print(line)
+
+    def record(self, *findings: Finding) -> None:
+        """`report` without printing, for findings that a `Report` describes."""
         for finding in findings:
-            remedy, otherwise = self._record(finding)
-            text = self.text.finding(finding.id, printable(finding.about, keep=""), finding.facts)
-            self.line(f"! {redact(text)}", _SEVERITY_COLORS.get(finding.severity))
-            if remedy:
-                self.line(f"    {redact_passwords(remedy)}")
-            if otherwise:
-                self.line("    " + redact(self.text.otherwise(finding.facts, otherwise)))
+            self._record(finding)
             for symptom in finding.symptoms:
                 self._record(symptom, cause={"id": finding.id, "about": finding.about})
-                text = self.text.symptom(symptom.id, printable(symptom.about, keep=""), symptom.facts)
-                self.line(f"    - {redact(text)}")
 
-    def _record(self, finding: Finding, **more: object) -> tuple[str, str]:
-        """Add a finding to the JSON object. Returns its remedy and its fallback, for the selected cluster."""
+    def _record(self, finding: Finding, **more: object) -> None:
         if finding.severity == "error":
             self.code = self.code or FAILED
         remedy = self.advice(finding.remedy)
         otherwise = self.advice(finding.otherwise)
         fields = {"id": finding.id, "severity": finding.severity, "about": finding.about, "facts": finding.facts}
         self.findings.append({**fields, "remedy": remedy, **({"otherwise": otherwise} if otherwise else {}), **more})
-        return remedy, otherwise
 
     def advice(self, command: str) -> str:
         """A suggested command as it applies to the selected cluster."""
@@ -247,6 +328,7 @@ class Output:
         self.code, self.next_commands, self._next_details = step.code, step.next_commands, step._next_details
 
     def fail(self, problem: Problem) -> None:
+        self.show_plan(())
         self.record_failure(problem)
         commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
         if not self.retry_command:  # only an operation lists its next commands below the message
@@ -291,6 +373,7 @@ class Output:
         return self.next_commands
 
     def finish(self) -> None:
+        self.show_next_steps()
         self._clear_progress()
         if self.format == "json":
             whole = {

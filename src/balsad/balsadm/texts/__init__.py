@@ -1,7 +1,7 @@
 """The words of balsadm and of the web pages: `Texts("zh")("status.well", name="prod")`.
 
 `en` and `zh` have dicts by id, with named places as `str.format` has them. A test compares ids and places of both.
-JSON output, ids and log lines are never translated.
+`grammar.py` adds plurals and lists. JSON output, ids and log lines are never translated.
 
 A message that suggests an etcdctl command writes `{etcdctl}` or `{etcdctl_as_root}` for the program. `Texts` fills in
 the endpoints and credentials of the cluster, so that the command does not go to 127.0.0.1:2379.
@@ -16,6 +16,7 @@ from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.shell import etcdctl_command
+from balsad.balsadm.texts.grammar import Grammar
 
 LANGUAGES: Final = ("en", "zh")
 
@@ -36,6 +37,7 @@ class Texts:
     def __init__(self, language: str, etcdctl: Etcdctl = _etcdctl_for_any_cluster) -> None:
         self.language = language
         self._etcdctl = etcdctl
+        self._grammar = Grammar(language)
         if language == "zh":
             from balsad.balsadm.texts.zh import TEXTS
         else:
@@ -46,7 +48,10 @@ class Texts:
         text = self._texts[text_id]
         if "{etcdctl" in text:
             places |= {"etcdctl": self._etcdctl(), "etcdctl_as_root": self._etcdctl(user="root")}
-        return text.format(**places)
+        for name, value in places.items():
+            if isinstance(value, Note):
+                places[name] = value.written(self)
+        return self._grammar.vformat(text, (), places)
 
     def __contains__(self, text_id: str) -> bool:
         return text_id in self._texts
@@ -98,7 +103,7 @@ class Texts:
 
 @dataclass(frozen=True, slots=True)
 class Note:
-    """A text by its id, which is written in the language of whoever reads it."""
+    """A text by its id, which is written in the language of whoever reads it. A fact may be another note."""
 
     text_id: str
     facts: Mapping[str, object]

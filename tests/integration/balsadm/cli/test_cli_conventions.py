@@ -40,7 +40,8 @@ def commands(root: Command) -> Iterator[Command]:
 
 
 def places(text: str) -> set[str]:
-    return {name for _, name, _, _ in string.Formatter().parse(text) if name is not None}
+    """Without those that only select a singular or a plural, which Chinese does not have."""
+    return {name for _, name, spec, _ in string.Formatter().parse(text) if name is not None and "|" not in spec}
 
 
 def test_both_languages_have_the_same_messages_and_placeholders() -> None:

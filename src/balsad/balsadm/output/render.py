@@ -1,0 +1,110 @@
+"""The renderer: the items of a report as lines, in either language, brief or verbose. It prints and reads nothing."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.redaction import redact, redact_passwords
+from balsad.balsadm.output.columns import boxed, column_lines, wrap
+from balsad.balsadm.output.report import Brief, Detail, Headline, Indented, Item, NextStep, Steps, Table
+from balsad.balsadm.output.terminal import Color, Colored, paint, printable
+from balsad.balsadm.texts import Note, Texts
+
+_SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
+_INDENT: Final = "  "
+_COMMAND_INDENT: Final = "    "
+_CODE: Final = re.compile(
+    r"`[^`]*`|(?:^|(?<=: )|(?<=：))(?:sudo |balsadm |systemctl |ssh |kubectl |ETCDCTL_)[ -~]*[^.]$"
+)
+"""What a reader may copy from a sentence. A line break would damage it."""
+
+
+@dataclass(frozen=True, slots=True)
+class Renderer:
+    texts: Texts
+    is_verbose: bool = False
+    cells: int | None = None
+    """The width at which prose is wrapped. None for a log, in which a sentence stays on one line."""
+    has_color: bool = False
+    has_boxes: bool = False
+
+    def lines(self, items: Iterable[Item]) -> list[str]:
+        return [line for item in items for line in self._render(item, "")]
+
+    def _render(self, item: Item, indent: str) -> Iterator[str]:
+        match item:
+            case str():
+                yield (indent + printable(item, keep="")) if item else ""
+            case Note():
+                yield from self.prose(item.written(self.texts), indent)
+            case Headline():
+                yield from self.prose(item.note.written(self.texts), indent, item.color)
+            case Table():
+                yield from self.table(item)
+            case Steps():
+                for number, step in enumerate(item.steps, 1):
+                    yield from self.prose(step, f"{number:3}  ")
+            case NextStep():
+                yield from self._next_step(item, indent)
+            case Finding():
+                yield from self._finding(item)
+            case Indented():
+                yield from self._render(item.item, indent + _INDENT)
+            case Detail() if self.is_verbose:
+                yield from self._render(item.item, indent)
+            case Brief() if not self.is_verbose:
+                yield from self._render(item.item, indent)
+
+    def prose(self, text: str, prefix: str = "", color: Color | None = None) -> Iterator[str]:
+        """Translated text after `prefix`. Further lines are indented as far."""
+        for paragraph in printable(redact_passwords(text)).split("\n"):
+            words = paragraph.lstrip(" ")
+            margin = prefix + " " * (len(paragraph) - len(words))
+            for line in self._wrap(words, len(margin)):
+                yield self._paint(margin + line, color)
+                margin = " " * len(margin)
+            prefix = " " * len(prefix)
+
+    def table(self, table: Table) -> Iterator[str]:
+        if not table.rows:
+            return
+        titles = [self.texts(f"column.{name}") for name in table.columns]
+        cells = [tuple(map(self._cell, row)) for row in table.rows]
+        if self.has_boxes and titles:
+            yield from boxed(titles, cells)
+            return
+        headers = [[self._paint(title, Color.HEADING) for title in titles]] if titles else []
+        yield from (_INDENT + line for line in column_lines([*headers, *cells]))
+
+    def _next_step(self, step: NextStep, indent: str) -> Iterator[str]:
+        if step.condition is not None:
+            text = self.texts(step.condition.text_id, **{**step.condition.facts, "command": ""})
+            yield from self.prose(text.rstrip(), indent)
+        if step.command:
+            yield _COMMAND_INDENT + printable(redact_passwords(step.command))
+
+    def _finding(self, finding: Finding) -> Iterator[str]:
+        text = self.texts.finding(finding.id, printable(finding.about, keep=""), finding.facts)
+        yield from self.prose(redact(text), "! ", _SEVERITY_COLORS.get(finding.severity))
+        yield from self._next_step(NextStep(None, finding.remedy), "")
+        if finding.otherwise:
+            yield _COMMAND_INDENT + printable(redact(self.texts.otherwise(finding.facts, finding.otherwise)))
+        for symptom in finding.symptoms:
+            text = self.texts.symptom(symptom.id, printable(symptom.about, keep=""), symptom.facts)
+            yield from self.prose(redact(text), "    - ")
+
+    def _wrap(self, text: str, margin: int) -> list[str]:
+        if self.cells is None:
+            return [text]
+        return wrap(text, self.cells - margin, whole=_CODE)
+
+    def _cell(self, cell: str | Note) -> str:
+        text = cell.written(self.texts) if isinstance(cell, Note) else cell
+        return self._paint(printable(text, keep=""), cell.color if isinstance(cell, Colored) else None)
+
+    def _paint(self, text: str, color: Color | None) -> str:
+        return paint(text, color) if self.has_color else text

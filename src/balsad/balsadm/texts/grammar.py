@@ -1,0 +1,26 @@
+"""Two more format specifications for messages, so that a sentence is right for one thing and for several.
+
+{count} {count:key|keys}           1 key; 2 keys
+{members:and} {members:is|are}     n1 is; n1, n2 and n3 are
+
+A list of names is a string with ", " between them, as in the JSON output.
+"""
+
+from __future__ import annotations
+
+from string import Formatter
+
+
+class Grammar(Formatter):
+    def __init__(self, language: str) -> None:
+        self._comma, self._and = ("、", " 和 ") if language == "zh" else (", ", " and ")
+
+    def format_field(self, value: object, format_spec: str) -> str:
+        if format_spec == "and":
+            *others, last = str(value).split(", ")
+            return self._comma.join(others) + self._and + last if others else last
+        if "|" in format_spec:
+            singular, plural = format_spec.split("|")
+            is_one = value == 1 if isinstance(value, int) else ", " not in str(value)
+            return singular if is_one else plural
+        return format(value, format_spec)
