@@ -28,7 +28,7 @@ from typing import Final
 
 from balsad.balsadm.backup import manifest as manifests
 from balsad.balsadm.backup.archive import CLAIMS
-from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.targets import Target, put_exclusive
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import Problem
 
@@ -38,8 +38,6 @@ SILENCE_S: Final = 60.0
 _POLL_S: Final = 2.0
 _ALIVE: Final = f"{CLAIMS}alive/"
 HOUR_S: Final = 3600
-SETTLE_S: Final = 1.0
-"""Longer than a runner needs between listing the claims and writing its own."""
 _UNKNOWN: Final = ClusterIdentity()
 
 
@@ -157,20 +155,6 @@ def _is_overtaken(target: Target, holder: OtherRunner, before: list[str], now: d
 
 def put_own(target: Target, name: str, fields: dict[str, str]) -> bool:
     return put_exclusive(target, name, json.dumps({**fields, "nonce": os.urandom(8).hex()}).encode())
-
-
-def put_exclusive(target: Target, name: str, data: bytes) -> bool:
-    """Create a file that only one writer may own; False if another has it. Each writer's `data` must be unique.
-
-    Without conditional writes, the last writer wins once all concurrent writers have finished.
-    """
-    if not target.put_new(name, data):
-        return False
-    if target.is_exclusive and not target.put_new(name, data):
-        return True
-    target.is_exclusive = False
-    time.sleep(SETTLE_S)
-    return target.get(name) == data
 
 
 def is_newest(target: Target, held: Claim) -> bool:

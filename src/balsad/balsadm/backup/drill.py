@@ -1,6 +1,6 @@
 """The restore test: a db file is restored and opened by a member without ports, and its contents are compared.
 
-It runs in its own process (`python -m balsad.balsadm.backup.drill`), so that the upload continues meanwhile and the
+It runs in its own process (this module, with `python -m`), so that the upload continues meanwhile and the
 member's memory is released afterwards. The two requests, the progress and the response are lines of JSON:
 
     {"path": ..., "revision": ..., "expect": {...}, "check": ..., "read_all": ...}

@@ -20,8 +20,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
-from balsad.balsadm.backup.claims import put_exclusive
-from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.targets import Item, Target, put_exclusive
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact

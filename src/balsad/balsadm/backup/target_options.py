@@ -7,9 +7,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
-from balsad.balsadm.backup.schedule.requirements import has_credentials
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.redaction import redact
+from balsad.balsadm.base.redaction import has_credentials, redact
 from balsad.balsadm.config.target_kinds import SETTINGS, TargetKind, Value
 
 

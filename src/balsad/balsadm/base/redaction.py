@@ -9,6 +9,7 @@ MASK: Final = "***"
 # The password ends at the last `@` before the host, because people do not percent-encode it.
 _URL_PASSWORD: Final = re.compile(r"(://[^\s/:@]*:)[^\s/]*(?=@)")
 _URL_QUERY: Final = re.compile(r"(https?://[^\s?\"'`]*\?)[^\s\"'`)]+")
+_PASSWORD_OR_QUERY: Final = re.compile(r"^\w+://([^/@]*:[^/]*@|.*\?.*=)")
 _FLAG_PASSWORD: Final = re.compile(r"(--password=|--user=[^\s:]*:)[^\s\"'`]+")
 _TOKEN: Final = re.compile(r'(simple_token: ?\\*")[^"\\]+')
 """etcd logs it with a slow login."""
@@ -18,6 +19,11 @@ _NAMED_SECRET: Final = re.compile(
     re.IGNORECASE,
 )
 _SECRET_FLAG_VALUE: Final = re.compile(r'(value )".*"(?= for \S*(?: \S*)?(?:password|secret|token))', re.IGNORECASE)
+
+
+def has_credentials(url: str) -> bool:
+    """Whether a URL has a password or query parameters, such as a token."""
+    return bool(_PASSWORD_OR_QUERY.match(url))
 
 
 def redact_log(line: str) -> str:

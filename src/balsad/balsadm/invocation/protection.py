@@ -10,8 +10,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from balsad.balsadm.backup.changes.continuity import has_diverged
-from balsad.balsadm.backup.changes.standby import is_elsewhere, refuse_live_history
 from balsad.balsadm.backup.claims import probe_target
+from balsad.balsadm.backup.coordination.live_history import is_elsewhere, refuse_live_history
 from balsad.balsadm.backup.generations import load_generation
 from balsad.balsadm.backup.guard_records import GuardRecord, Role, remove_guard, without_succeeded
 from balsad.balsadm.backup.policy import store_policy

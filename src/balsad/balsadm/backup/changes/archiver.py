@@ -32,17 +32,11 @@ from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox, remove_unmerged
 from balsad.balsadm.backup.changes.runner import LOCK, load_runner, try_lock
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
 from balsad.balsadm.backup.changes.segment import SegmentError
-from balsad.balsadm.backup.changes.standby import (
-    IDLE_POLLS,
-    Standby,
-    StandbyDecision,
-    is_elsewhere,
-    may_have_rival,
-    refuse_live_history,
-)
+from balsad.balsadm.backup.changes.standby import IDLE_POLLS, Standby, StandbyDecision
 from balsad.balsadm.backup.changes.store import Candidate, ChangeStore, Election, ReplacedError
 from balsad.balsadm.backup.changes.times import ClusterClock
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
+from balsad.balsadm.backup.coordination.live_history import is_elsewhere, may_serve_other_cluster, refuse_live_history
 from balsad.balsadm.backup.generations import OUTDATED
 from balsad.balsadm.backup.manifest import format_time
 from balsad.balsadm.backup.packing import AGE
@@ -267,7 +261,7 @@ class Archiver:
             self._adopt(attempt.history, current.timeline, is_new=self._timeline is not None)
         store = timelines.open_for_writing(self._archive.target, current, self._options.identities)
         turn = store.turn()
-        is_contested = turn.candidate.runner != self._runner and may_have_rival(current, turn, attempt.cluster)
+        is_contested = turn.candidate.runner != self._runner and may_serve_other_cluster(current, turn, attempt.cluster)
         if is_contested and not self._may_compete(attempt, store, current):
             return
         if not self._win_election(attempt, store, current):

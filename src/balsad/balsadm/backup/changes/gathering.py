@@ -7,7 +7,6 @@ not ask for fragments, so each response holds whole revisions.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.backup.changes.lag import LagTracker
@@ -30,37 +29,6 @@ MOMENT_MS: Final = 100
 """The resolution of stored times."""
 LEASES_MAX: Final = 200_000
 """How many lease IDs are remembered; the TTL of a forgotten one is requested again."""
-_HEADER, _CANCELED, _COMPACTED, _REASON = 0x0A, 0x20, 0x28, 0x32
-
-
-@dataclass(frozen=True, slots=True)
-class Response:
-    """The parts of a WatchResponse that the archiver needs."""
-
-    events: bytes = b""
-    """The encoded `events` field."""
-    is_canceled: bool = False
-    compacted: int = 0
-    reason: str = ""
-
-
-def parse_response(data: bytes) -> Response:
-    """The events are the last field of a response."""
-    at, is_canceled, compacted, reason = 0, False, 0, ""
-    while at < len(data):
-        tag = data[at]
-        if tag == EVENT:
-            return Response(data[at:])
-        number, at = read_uvarint(data, at + 1)
-        if tag == _REASON:
-            reason = data[at : at + number].decode(errors="replace")
-        elif tag == _CANCELED:
-            is_canceled = bool(number)
-        elif tag == _COMPACTED:
-            compacted = number
-        if tag in (_HEADER, _REASON):
-            at += number
-    return Response(b"", is_canceled, compacted, reason)
 
 
 class SkippedError(Exception):

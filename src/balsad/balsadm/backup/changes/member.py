@@ -8,8 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.backup.changes.gathering import parse_response
 from balsad.balsadm.backup.changes.segment import changes
+from balsad.balsadm.backup.formats.watch_response import parse_response
 from balsad.balsadm.backup.timelines.anchor import Anchor, Break, Position, check_events, digest_revisions
 from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.problem import REFUSED, Problem

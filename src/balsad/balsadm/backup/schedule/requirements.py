@@ -6,19 +6,18 @@ A timer has no terminal, no SSH agent and none of the operator's variables.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, Final
 
+from balsad.balsadm.base.redaction import has_credentials
 from balsad.balsadm.config.cluster_file import SYSTEM_FILE, KnownCluster
 from balsad.balsadm.config.target_kinds import Value, kind_of_store
 
 CA_FILE: Final = "SSL_CERT_FILE"
 CA_DIRECTORY: Final = "SSL_CERT_DIR"
 _PROXIES: Final = ("HTTPS_PROXY", "https_proxy", "HTTP_PROXY", "http_proxy", "NO_PROXY", "no_proxy")
-_PASSWORD_OR_QUERY: Final = re.compile(r"^\w+://([^/@]*:[^/]*@|.*\?.*=)")
 
 
 class Unavailable(StrEnum):
@@ -35,11 +34,6 @@ class Requirements:
     secrets: Mapping[str, str]
     """Variables that must stay out of unit files, command lines and pod specs."""
     unavailable: tuple[Unavailable, ...]
-
-
-def has_credentials(url: str) -> bool:
-    """Whether a URL has a password or query parameters, such as a token."""
-    return bool(_PASSWORD_OR_QUERY.match(url))
 
 
 def find_requirements(

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from importlib import import_module
@@ -20,6 +21,8 @@ PAGE_ITEMS: Final = 1000
 """What an object store lists in one request."""
 _SCHEMES: Final = ("file", *(kind.scheme for kind in KINDS if kind.scheme))
 _DESCENDING_MAX: Final = 10**19 - 1
+SETTLE_S: Final = 1.0
+"""Longer than a writer needs between finding a name free and writing its file."""
 TEMPORARY_PREFIX: Final = ".aside-"
 """The name prefix of a file that is still being written."""
 BACKUP_NAME: Final = re.compile(r"\d{8}T\d{6}Z(-\d+)?")
@@ -87,6 +90,20 @@ class MountedTarget:
         names = (path.partition("/")[0] for path in paths)
         if not any(name == "timelines" or BACKUP_NAME.fullmatch(name) for name in names) and self.was_used():
             raise Problem("target-empty", url=self.url)
+
+
+def put_exclusive(target: Target, name: str, data: bytes) -> bool:
+    """Create a file that only one writer may own; False if another has it. Each writer's `data` must be unique.
+
+    Without conditional writes, the last writer wins once all concurrent writers have finished.
+    """
+    if not target.put_new(name, data):
+        return False
+    if target.is_exclusive and not target.put_new(name, data):
+        return True
+    target.is_exclusive = False
+    time.sleep(SETTLE_S)
+    return target.get(name) == data
 
 
 def is_versioned(target: Target) -> bool:

@@ -9,8 +9,8 @@ from functools import partial
 from typing import Any
 
 from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.standby import refuse_live_history
 from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.coordination.live_history import refuse_live_history
 from balsad.balsadm.backup.manifest import Manifest
 from balsad.balsadm.backup.packing import AGE
 from balsad.balsadm.backup.timelines import store as timelines

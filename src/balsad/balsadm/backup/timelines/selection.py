@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.backup.archive import LATEST, Archive, Backup, Scope
-from balsad.balsadm.backup.changes.standby import is_elsewhere
+from balsad.balsadm.backup.coordination.live_history import is_elsewhere
 from balsad.balsadm.backup.damage import DAMAGE
 from balsad.balsadm.backup.settings import BackupSettings
 from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory

@@ -24,9 +24,8 @@ from balsad.balsadm.backup.changes.chain import Gap, gaps
 from balsad.balsadm.backup.changes.segment import FOLDER, Segment, parse_name
 from balsad.balsadm.backup.changes.store import MARKS, UNREADABLE, ChangeStore
 from balsad.balsadm.backup.checksummed import decode_checksummed, encode_checksummed
-from balsad.balsadm.backup.claims import put_exclusive
 from balsad.balsadm.backup.manifest import Manifest
-from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.backup.targets import Item, Target, put_exclusive
 from balsad.balsadm.backup.timelines.anchor import (
     Anchor,
     Break,

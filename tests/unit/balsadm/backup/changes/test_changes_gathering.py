@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.backup.changes.gathering import Response, SegmentBuilder, SkippedError, parse_response
+from balsad.balsadm.backup.changes.gathering import SegmentBuilder, SkippedError
 from balsad.balsadm.backup.changes.segment import (
     FORMAT,
     Moment,
@@ -15,6 +15,7 @@ from balsad.balsadm.backup.changes.segment import (
     moments,
     parse_name,
 )
+from balsad.balsadm.backup.formats.watch_response import Response, parse_response
 from balsad.balsadm.backup.timelines.anchor import OVERLAP
 from balsad.base.wire import uvarint
 from balsad.client.codec import encode

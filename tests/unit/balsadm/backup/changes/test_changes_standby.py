@@ -7,8 +7,10 @@ import pytest
 
 from balsad.balsadm.backup.changes import standby
 from balsad.balsadm.backup.changes.options import Timings
-from balsad.balsadm.backup.changes.standby import Standby, StandbyDecision, refuse_live_history
+from balsad.balsadm.backup.changes.standby import Standby, StandbyDecision
 from balsad.balsadm.backup.changes.store import Candidate, ChangeStore
+from balsad.balsadm.backup.coordination import live_history
+from balsad.balsadm.backup.coordination.live_history import refuse_live_history
 from balsad.balsadm.backup.timelines.anchor import make_anchor
 from balsad.balsadm.backup.timelines.catalog import Catalog, StoredTimeline
 from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline
@@ -44,7 +46,8 @@ class Active:
 @pytest.fixture
 def active(monkeypatch):
     active = Active()
-    monkeypatch.setattr(standby, "time", SimpleNamespace(monotonic=lambda: active.now_s, time=time.time))
+    for module in (standby, live_history):
+        monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: active.now_s, time=time.time))
     return active
 
 

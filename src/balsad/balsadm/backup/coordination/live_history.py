@@ -1,0 +1,94 @@
+"""Whether a stored history belongs to another cluster that still runs. A failing target raises Problem."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import count
+from typing import Final
+
+from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, SILENT_PULSES
+from balsad.balsadm.backup.changes.store import Election, Pulses
+from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.timelines.catalog import Catalog, StoredTimeline
+from balsad.balsadm.backup.timelines.store import has_newer_timeline, open_for_writing
+from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.redaction import redact
+
+_POLL_S: Final = 1.0
+_LISTING_POLLS: Final = 5
+_RESTART_SHARE: Final = 0.2
+"""An archiver that has ended its turn is awaited only for as long as a restart takes."""
+_LONG_AGO_MS: Final = 86_400_000
+"""Longer than the clocks of two clusters plausibly differ."""
+
+
+def is_elsewhere(stored: StoredTimeline, cluster: ClusterIdentity) -> bool:
+    """Whether a timeline belongs to a cluster with another ID, on other hosts."""
+    timeline = stored.timeline
+    has_other_id = bool(cluster.cluster_id) and timeline.cluster_id != cluster.cluster_id
+    return has_other_id and ClusterIdentity(addresses=timeline.addresses).differs_from(replace(cluster, name=""))
+
+
+def may_serve_other_cluster(stored: StoredTimeline, turn: Election, cluster: ClusterIdentity) -> bool:
+    """Whether a timeline's last archiver could be following another cluster than this one."""
+    if not turn.number or time.time() * 1000 - _last_sign_ms(stored) > _LONG_AGO_MS:
+        return False
+    # A copy in an isolated network has the same addresses, and may have the same ID.
+    is_remote = bool(turn.runner and turn.candidate.pulse_s) and turn.host != socket.gethostname()
+    return is_remote or is_elsewhere(stored, cluster)
+
+
+def refuse_live_history(
+    target: Target,
+    catalog: Catalog,
+    stored: StoredTimeline,
+    cluster: ClusterIdentity,
+    on_wait: Callable[[str, float], object] = lambda *_: None,
+    sleep: Callable[[float], object] = time.sleep,
+) -> None:
+    """For a cluster that does not continue a timeline. Raises Problem if an archiver still extends that timeline.
+
+    Only a sign of life that is written from now on proves that the other cluster exists, so no clocks are compared.
+    `on_wait` gets the archiver's host and the longest wait. `sleep` returns a true value to end the wait.
+    """
+    store = open_for_writing(target, stored)
+    first = turn = store.turn()
+    if not may_serve_other_cluster(stored, turn, cluster):
+        return
+    pulses, started_s = Pulses(store, turn.number), time.monotonic()
+    pulses.find_newest()
+    wait_s = SILENT_PULSES * turn.candidate.pulse_s or _heartbeat_wait_s(stored, turn)
+    if not turn.runner:
+        wait_s *= _RESTART_SHARE
+    on_wait(turn.host, wait_s)
+    for poll in count(1):
+        if time.monotonic() - started_s >= wait_s or sleep(min(_POLL_S, wait_s / 10)):
+            return
+        has_pulse = pulses.read_new() is not None
+        if not has_pulse and poll % _LISTING_POLLS:
+            continue
+        if has_newer_timeline(target, catalog):
+            return  # The archiver has seen the same break, so it is this cluster's.
+        previous, turn = turn, store.turn()
+        if turn.number != previous.number:
+            pulses, wait_s = Pulses(store, turn.number), wait_s + turn.candidate.pulse_s
+        is_beating = turn.number == first.number and turn.heartbeat > first.heartbeat
+        if has_pulse or turn.stored > first.stored or is_beating:
+            addresses = ", ".join(stored.timeline.addresses) or "-"
+            fields = {"name": cluster.name or "-", "host": turn.host, "addresses": addresses}
+            raise Problem("history-in-use", code=REFUSED, url=redact(target.url), **fields)
+
+
+def _heartbeat_wait_s(stored: StoredTimeline, turn: Election) -> float:
+    """An archiver that sends no pulses shows a sign of life only with each heartbeat."""
+    last_s = _last_sign_ms(stored) / 1000
+    return 1.1 * HEARTBEAT_S if turn.runner and time.time() - last_s < 3 * HEARTBEAT_S else 0
+
+
+def _last_sign_ms(stored: StoredTimeline) -> int:
+    times = [seen.time_ms for seen in stored.observations] + [segment.time_ms for segment in stored.segments[-1:]]
+    return max([stored.timeline.started_ms, *times])

@@ -1,0 +1,42 @@
+"""A WatchResponse, parsed without decoding its events."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from balsad.balsadm.backup.changes.segment import (
+    EVENT,
+)
+from balsad.base.wire import read_uvarint
+
+_HEADER, _CANCELED, _COMPACTED, _REASON = 0x0A, 0x20, 0x28, 0x32
+
+
+@dataclass(frozen=True, slots=True)
+class Response:
+    """The parts of a WatchResponse that the archiver needs."""
+
+    events: bytes = b""
+    """The encoded `events` field."""
+    is_canceled: bool = False
+    compacted: int = 0
+    reason: str = ""
+
+
+def parse_response(data: bytes) -> Response:
+    """The events are the last field of a response."""
+    at, is_canceled, compacted, reason = 0, False, 0, ""
+    while at < len(data):
+        tag = data[at]
+        if tag == EVENT:
+            return Response(data[at:])
+        number, at = read_uvarint(data, at + 1)
+        if tag == _REASON:
+            reason = data[at : at + number].decode(errors="replace")
+        elif tag == _CANCELED:
+            is_canceled = bool(number)
+        elif tag == _COMPACTED:
+            compacted = number
+        if tag in (_HEADER, _REASON):
+            at += number
+    return Response(b"", is_canceled, compacted, reason)
