@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from balsad.balsadm.backup import metrics
+from balsad.balsadm.backup.formats import metrics
 from balsad.balsadm.base import problem
 from balsad.balsadm.cli.help import flag_row, grouped, own_flags, path_of, usage_of, usual_command
 from balsad.balsadm.commands import make_root

@@ -168,6 +168,40 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.hosts.systemd": "balsad.balsadm.hosts.supervisors.systemd.supervisor",
     "balsad.balsadm.kubectl.shells": "balsad.balsadm.hosts.transport.connection",
     # balsadm: backup
+    "balsad.balsadm.backup.timelines": "balsad.balsadm.backup.catalog",
+    "balsad.balsadm.backup.target_options": "balsad.balsadm.backup.targets.options",
+    "balsad.balsadm.backup.changes.store": "balsad.balsadm.backup.catalog.segment_store",
+    "balsad.balsadm.backup.catalog.catalog": "balsad.balsadm.backup.catalog.model",
+    "balsad.balsadm.backup.changes.verification": "balsad.balsadm.backup.verification.chains",
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.base", "ahead"),
+    **_moved_into(
+        "balsad.balsadm.backup",
+        "balsad.balsadm.backup.formats",
+        "checksummed packing snapshot_digest manifest damage guard_records generations metrics",
+    ),
+    **_moved_into("balsad.balsadm.backup.changes", "balsad.balsadm.backup.formats", "segment catching_up times"),
+    **_moved_into("balsad.balsadm.backup.catalog", "balsad.balsadm.backup.formats", "timeline anchor observations"),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.catalog", "archive metadata_cache"),
+    **_moved_into("balsad.balsadm.backup.changes", "balsad.balsadm.backup.catalog", "chain"),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.restore_points", "retention"),
+    **_moved_into(
+        "balsad.balsadm.backup.catalog",
+        "balsad.balsadm.backup.restore_points",
+        "resolver by_revision by_time users outcomes ranges recency",
+    ),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.coordination", "claims"),
+    **_moved_into("balsad.balsadm.backup.changes", "balsad.balsadm.backup.coordination", "leadership runner"),
+    **_moved_into(
+        "balsad.balsadm.backup", "balsad.balsadm.backup.members", "access member_http member_snapshot source"
+    ),
+    **_moved_into("balsad.balsadm.backup.changes", "balsad.balsadm.backup.members", "member continuity"),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.configuration", "settings spool policy target_setup"),
+    **_moved_into("balsad.balsadm.backup.catalog", "balsad.balsadm.backup.configuration", "selection"),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.verification", "drill verify full_check pruning"),
+    **_moved_into("balsad.balsadm.backup.changes", "balsad.balsadm.backup.verification", "restore lease_recovery"),
+    **_moved_into("balsad.balsadm.backup", "balsad.balsadm.backup.full", "run"),
+    **_moved_into("balsad.balsadm.backup.catalog", "balsad.balsadm.backup.full", "placement"),
+    **_moved_into("balsad.balsadm.backup.catalog", "balsad.balsadm.backup.protection", "health"),
     "balsad.balsadm.backup.targets.folder": "balsad.balsadm.backup.targets.directory",
     "balsad.balsadm.cli.backup_settings": "balsad.balsadm.backup.settings",
     # balsadm: changes
@@ -328,6 +362,12 @@ NAMES: dict[str, str] = {
 NAMES_IN_PLACE: dict[str, dict[str, str]] = {
     f"balsad.balsadm.{module}": {old: f"balsad.balsadm.{new}" for old, new in names.items()}
     for module, names in {
+        "backup.changes.gathering": {
+            name: f"backup.formats.watch_response:{name}" for name in ("Response", "parse_response")
+        },
+        "backup.changes.standby": {
+            name: f"backup.coordination.live_history:{name}" for name in ("is_elsewhere", "refuse_live_history")
+        },
         "cli.kubernetes.k8s_delete": {
             "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
         },
@@ -344,7 +384,7 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "guard.rules": {"Situation": "guard.rules:RuleInputs"},
         "survey.member_files.histories": {"Verdict": "survey.member_files.histories:Match"},
         "hosts.files": {"Hunk": "hosts.model.file_change:Hunk"},
-        "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.settings:FULL_BACKUP_INTERVAL"},
+        "invocation.archiving": {"FULL_BACKUP_INTERVAL": "backup.configuration.settings:FULL_BACKUP_INTERVAL"},
         "survey.write_loss.lost_writes": {
             "Kept": "survey.write_loss.kept_data:Kept",
             "KeptLog": "survey.write_loss.kept_log:KeptLog",

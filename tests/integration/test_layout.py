@@ -197,12 +197,15 @@ def test_layout_architecture_names_every_package() -> None:
     assert sorted(package for package in packages if f"`{package}`" not in text) == []
 
 
-@pytest.mark.parametrize(("heading", "container"), [("The server", "balsad.server"), ("balsadm", "balsad.balsadm")])
+@pytest.mark.parametrize(
+    ("heading", "container"),
+    [("The server", "balsad.server"), ("balsadm", "balsad.balsadm"), ("Backups", "balsad.balsadm.backup")],
+)
 def test_layout_architecture_lists_the_layers_in_the_enforced_order(heading: str, container: str) -> None:
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     (layers,) = (contract["layers"] for contract in contracts if contract.get("containers") == [container])
     depths = {package: depth for depth, layer in enumerate(layers) for package in re.findall(r"\w+", layer)}
-    section = (ROOT / "docs" / "ARCHITECTURE.md").read_text().partition(f"\n## {heading}\n")[2]
+    section = (ROOT / "docs" / "ARCHITECTURE.md").read_text().partition(f"## {heading}\n")[2]
     table = section.partition("|---|---|\n")[2].partition("\n\n")[0]
     cells = [row.split("|")[1] for row in table.splitlines()]
 

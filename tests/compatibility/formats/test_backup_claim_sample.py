@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.claims import Claim, OtherRunner, claim
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.coordination.claims import Claim, OtherRunner, claim
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLE = FORMAT_SAMPLES / "backup" / "claim_with_cluster"

@@ -1,9 +1,9 @@
 """A stored election with its pulses, and a stored summary of segments."""
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.store import Candidate, ChangeStore, Pulses
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.listing import _Listing
+from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore, Pulses
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.listing import _Listing
 from tests.kit.samples import FORMAT_SAMPLES
 
 TARGET = DirectoryTarget(str(FORMAT_SAMPLES / "backup" / "pulses"))

@@ -9,7 +9,7 @@ from pkgutil import resolve_name
 
 import pytest
 
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.timing import TIMING

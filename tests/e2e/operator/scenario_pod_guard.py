@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from balsad.balsadm.backup.packing import new_identity
+from balsad.balsadm.backup.formats.packing import new_identity
 from balsad.balsadm.backup.targets import open_target
 from balsad.testing import Member
 from tests.kit.balsadm.backup_places import s3

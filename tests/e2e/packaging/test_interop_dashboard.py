@@ -15,7 +15,7 @@ from typing import Any
 import grpc
 import pytest
 
-from balsad.balsadm.backup.metrics import write_metrics
+from balsad.balsadm.backup.formats.metrics import write_metrics
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.clusters import Load, cluster
 from tests.kit.processes.prometheus import MONITORING, Prometheus, running_prometheus

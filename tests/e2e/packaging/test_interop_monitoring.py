@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from balsad.balsadm.backup.metrics import HELP
+from balsad.balsadm.backup.formats.metrics import HELP
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Program, balsad, fetch, newest, real_34
 

@@ -10,11 +10,11 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress
-from balsad.balsadm.backup.source import Source
-from balsad.balsadm.backup.spool import Spool
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.configuration.spool import Spool
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.full.run import BackupOutcome, BackupRun, Options, Progress
+from balsad.balsadm.backup.members.source import Source
 from balsad.balsadm.backup.targets import Target
 from balsad.client import Client
 from balsad.client.loops import SmallLoop

@@ -12,24 +12,24 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.model import ClusterHistory
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.events import Event
 from balsad.balsadm.backup.changes.options import Options, Timings
-from balsad.balsadm.backup.changes.restore import build
 from balsad.balsadm.backup.changes.scheduler import BackupActions
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.backup.run import BackupOutcome
-from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.full.run import BackupOutcome
+from balsad.balsadm.backup.restore_points.outcomes import (
     Request,
     RestorePoint,
 )
-from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.restore_points.resolver import resolve
+from balsad.balsadm.backup.targets import Target
+from balsad.balsadm.backup.verification.restore import build
 from balsad.balsadm.base.problem import Problem
 from balsad.client import Client
 from balsad.client.codec import decode

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 import balsad.balsadm
-from balsad.balsadm.backup.drill import Drill, examine
+from balsad.balsadm.backup.verification.drill import Drill, examine
 from balsad.server.offline import wal_scan
 from balsad.server.storage.wal import WalOptions
 

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clusters.clusters import Cluster, cluster

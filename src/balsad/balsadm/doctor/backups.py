@@ -24,9 +24,9 @@ from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.archive import Backup
-    from balsad.balsadm.backup.settings import BackupSettings
-    from balsad.balsadm.backup.timelines.health import BackupHealth
+    from balsad.balsadm.backup.catalog.archive import Backup
+    from balsad.balsadm.backup.configuration.settings import BackupSettings
+    from balsad.balsadm.backup.protection.health import BackupHealth
 
 _BACKUPS_MAX: Final = 48
 """How many backups are kept in the facts."""
@@ -58,7 +58,7 @@ def with_backups(sources: Sources, facts: Facts) -> Facts:
 
 def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:
     """Add the first target's backups and findings, or the reason why it cannot be read."""
-    from balsad.balsadm.backup.timelines.health import backup_health
+    from balsad.balsadm.backup.protection.health import backup_health
 
     archive = sources.backups.recent_archive(patient=False)
     try:
@@ -113,7 +113,7 @@ def _is_inferred(loss: Finding) -> bool:
 
     For example, the backups end at revision 900. The cluster was restored to 500 by hand, and has now reached 1000.
     """
-    from balsad.balsadm.backup.timelines.health import OVERTAKEN
+    from balsad.balsadm.backup.protection.health import OVERTAKEN
 
     return loss.facts.get("state") == OVERTAKEN
 
@@ -132,7 +132,7 @@ def _has_operator_accepted_loss(health: BackupHealth, facts: Facts) -> bool:
 
 def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings, revision: int) -> Facts:
     """Add the second target. All its faults are one finding, so that it is never mistaken for the first."""
-    from balsad.balsadm.backup.timelines.health import backup_health, copy_failure
+    from balsad.balsadm.backup.protection.health import backup_health, copy_failure
 
     text, url = sources.output.text, redact(settings.text("target"))
     try:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing
 from typing import Any, Final
 
-from balsad.balsadm.backup.timelines.health import stored_revision
+from balsad.balsadm.backup.protection.health import stored_revision
 from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import connect

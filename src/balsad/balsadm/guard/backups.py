@@ -11,7 +11,7 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.backup.guard_records import Role
+from balsad.balsadm.backup.formats.guard_records import Role
 from balsad.balsadm.backup.protection.findings import load_guards, remedy_for
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact

@@ -21,9 +21,9 @@ from copy import copy
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.backup.changes.runner import load_runner
-from balsad.balsadm.backup.generations import OUTDATED
-from balsad.balsadm.backup.metrics import write_metrics
+from balsad.balsadm.backup.coordination.runner import load_runner
+from balsad.balsadm.backup.formats.generations import OUTDATED
+from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.protection.sheet import refresh_sheet
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection

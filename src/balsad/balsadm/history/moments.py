@@ -9,7 +9,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
+from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS
 from balsad.balsadm.history.live import LiveState, first_revision
 from balsad.balsadm.k8s import UnreadableValueError, decode
 from balsad.client import Client

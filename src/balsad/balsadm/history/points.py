@@ -21,13 +21,13 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Final, TypeVar
 
-from balsad.balsadm.backup.archive import LATEST, RESTORABLE
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE
+from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, load_targets, newest_target
+from balsad.balsadm.backup.restore_points.outcomes import (
     ExactPoint,
     Request,
 )
-from balsad.balsadm.backup.timelines.recency import is_abandoned
-from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, load_targets, newest_target
+from balsad.balsadm.backup.restore_points.recency import is_abandoned
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version

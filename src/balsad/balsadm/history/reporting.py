@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from balsad.balsadm.backup.timelines.by_revision import furthest, last_stored
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.catalog.model import ClusterHistory
+from balsad.balsadm.backup.restore_points.by_revision import furthest, last_stored
+from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     ExactPoint,
     Request,

@@ -7,10 +7,10 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
-from balsad.balsadm.backup.changes.chain import Gap, gaps
-from balsad.balsadm.backup.changes.segment import Moment, Segment, SegmentError, moments, whole_changes
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.backup.catalog.chain import Gap, gaps
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.formats.segment import Moment, Segment, SegmentError, moments, whole_changes
+from balsad.balsadm.backup.formats.times import time_of_revision
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.base.wire import uvarint
 from balsad.client.codec import decode

@@ -10,18 +10,20 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, TypeVar
 
-from balsad.balsadm.backup.archive import DAMAGED_BACKUP, LATEST, RESTORABLE, Archive, Scope
-from balsad.balsadm.backup.changes.continuity import compare_cluster, has_diverged
+from balsad.balsadm.backup.catalog.archive import DAMAGED_BACKUP, LATEST, RESTORABLE, Archive, Scope
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import UNREADABLE, ChangeStore, SegmentDamagedError, SegmentGoneError
+from balsad.balsadm.backup.catalog.store import load_catalog, newest_anchor
 from balsad.balsadm.backup.changes.observing import read_auth
-from balsad.balsadm.backup.changes.segment import Moment, Segment
-from balsad.balsadm.backup.changes.store import UNREADABLE, ChangeStore, SegmentDamagedError, SegmentGoneError
-from balsad.balsadm.backup.changes.times import time_of_revision
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.targets import BACKUP_NAME
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.observations import Observation
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, load_history, load_targets
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.formats.observations import Observation
+from balsad.balsadm.backup.formats.segment import Moment, Segment
+from balsad.balsadm.backup.formats.timeline import DIVERGED
+from balsad.balsadm.backup.formats.times import time_of_revision
+from balsad.balsadm.backup.members.continuity import compare_cluster, has_diverged
+from balsad.balsadm.backup.members.member_http import MemberHttp
+from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     ExactPoint,
     Refusal,
@@ -29,10 +31,8 @@ from balsad.balsadm.backup.timelines.outcomes import (
     RestorePoint,
     UnconfirmedTimeError,
 )
-from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, load_history, load_targets
-from balsad.balsadm.backup.timelines.store import load_catalog, newest_anchor
-from balsad.balsadm.backup.timelines.timeline import DIVERGED
+from balsad.balsadm.backup.restore_points.resolver import resolve
+from balsad.balsadm.backup.targets import BACKUP_NAME
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import quote
@@ -221,7 +221,7 @@ class BackupSource:
         If a file turns out to be damaged, the request is resolved again without it: the result is the same data from
         other files, or a refusal.
         """
-        from balsad.balsadm.backup.changes.restore import OtherHistoryError, build, replace_users
+        from balsad.balsadm.backup.verification.restore import OtherHistoryError, build, replace_users
 
         output, identities, reloads = self.sources.output, self.sources.backups.identities(), 0
         with scratch_dir(os.environ, "restores") as scratch:
@@ -252,8 +252,8 @@ class BackupSource:
             yield replace(point, time_ms=self.time_of(point)), path
 
     def _correct_leases(self, request: Request, point: RestorePoint, unknown: set[int], path: str) -> None:
-        from balsad.balsadm.backup.changes.lease_recovery import find_ttls, nearest_lists, read_lists
-        from balsad.balsadm.backup.changes.restore import UNKNOWN_TTL_S, correct_leases
+        from balsad.balsadm.backup.verification.lease_recovery import find_ttls, nearest_lists, read_lists
+        from balsad.balsadm.backup.verification.restore import UNKNOWN_TTL_S, correct_leases
 
         is_backup = point.revision == point.chain.base.revision
         if is_backup and request.backup and request.time_ms is None:

@@ -12,11 +12,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.backup.ahead import in_order
-from balsad.balsadm.backup.settings import BackupSettings
+from balsad.balsadm.backup.configuration.selection import require_response
+from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.targets import Item, Target, open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.selection import require_response
+from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
 from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as

@@ -17,13 +17,13 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.timelines.by_revision import furthest
-from balsad.balsadm.backup.timelines.catalog import StoredTimeline
-from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request, RestorePoint
-from balsad.balsadm.backup.timelines.recency import counterpart, is_abandoned
-from balsad.balsadm.backup.timelines.resolver import latest_timeline, resolve
-from balsad.balsadm.backup.timelines.selection import TargetHistory, Targets, is_of_other_cluster, newest_target
+from balsad.balsadm.backup.catalog.model import StoredTimeline
+from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, is_of_other_cluster, newest_target
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.restore_points.by_revision import furthest
+from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, Refusal, Request, RestorePoint
+from balsad.balsadm.backup.restore_points.recency import counterpart, is_abandoned
+from balsad.balsadm.backup.restore_points.resolver import latest_timeline, resolve
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line

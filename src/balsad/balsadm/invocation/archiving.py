@@ -10,19 +10,19 @@ from contextlib import closing
 from dataclasses import dataclass, fields, replace
 from typing import Final
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
 from balsad.balsadm.backup.changes.scheduler import BackupActions
-from balsad.balsadm.backup.generations import OUTDATED, Generation, GenerationReader
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.metrics import write_metrics
-from balsad.balsadm.backup.packing import AGE, Packer, make_packer
-from balsad.balsadm.backup.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
-from balsad.balsadm.backup.settings import KEEP_FLAGS
-from balsad.balsadm.backup.target_setup import changes_directory, check_new_target
-from balsad.balsadm.backup.timelines.timeline import Reason
+from balsad.balsadm.backup.configuration.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
+from balsad.balsadm.backup.configuration.settings import KEEP_FLAGS
+from balsad.balsadm.backup.configuration.target_setup import changes_directory, check_new_target
+from balsad.balsadm.backup.formats.generations import OUTDATED, Generation, GenerationReader
+from balsad.balsadm.backup.formats.metrics import write_metrics
+from balsad.balsadm.backup.formats.packing import AGE, Packer, make_packer
+from balsad.balsadm.backup.formats.timeline import Reason
+from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.base.problem import FAILED, Problem, ignored
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
 from balsad.balsadm.cluster.session import FAILURES

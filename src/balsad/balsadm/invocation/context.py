@@ -18,7 +18,7 @@ from balsad.ctl.command import Command
 from balsad.ctl.console import Console
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.backup.configuration.settings import BackupSettings
     from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.history.sources import Sources
 
@@ -107,7 +107,7 @@ class Context:
 
     @property
     def backups(self) -> BackupSettings:
-        from balsad.balsadm.backup.settings import OVERRIDES, BackupSettings
+        from balsad.balsadm.backup.configuration.settings import OVERRIDES, BackupSettings
 
         flags = (self.flags.flags.get(name) for name in OVERRIDES)
         overrides = {flag.name: flag.value for flag in flags if flag and flag.changed}

@@ -11,9 +11,9 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.backup.generations import OUTDATED
-from balsad.balsadm.backup.guard_records import Role
-from balsad.balsadm.backup.manifest import FILE_NAME
+from balsad.balsadm.backup.formats.generations import OUTDATED
+from balsad.balsadm.backup.formats.guard_records import Role
+from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.schedule.handshake import Handshake, Request, Response
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster.session import FAILURES

@@ -15,24 +15,24 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.changes.runner import read_runner
-from balsad.balsadm.backup.changes.store import Pulses
-from balsad.balsadm.backup.generations import load_generation
-from balsad.balsadm.backup.guard_records import Role, read_guards, remove_guard
-from balsad.balsadm.backup.packing import AGE
+from balsad.balsadm.backup.catalog.archive import Archive, Backup
+from balsad.balsadm.backup.catalog.segment_store import Pulses
+from balsad.balsadm.backup.catalog.store import open_for_writing
+from balsad.balsadm.backup.configuration.selection import load_history
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.configuration.target_setup import changes_directory
+from balsad.balsadm.backup.coordination.runner import read_runner
+from balsad.balsadm.backup.formats.generations import load_generation
+from balsad.balsadm.backup.formats.guard_records import Role, read_guards, remove_guard
+from balsad.balsadm.backup.formats.packing import AGE
 from balsad.balsadm.backup.protection.findings import load_guards
+from balsad.balsadm.backup.protection.health import damage_findings
+from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, Refusal, Request
+from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.target_setup import changes_directory
-from balsad.balsadm.backup.timelines.health import damage_findings
-from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError, Refusal, Request
-from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.selection import load_history
-from balsad.balsadm.backup.timelines.store import open_for_writing
-from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.backup.verification.verify import drill_backup
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.restore_points.outcomes import (
     RestorePoint,
 )
 from balsad.balsadm.base.problem import USAGE, Problem

@@ -9,13 +9,13 @@ import time
 from contextlib import closing, suppress
 from dataclasses import replace
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.runner import read_runner
-from balsad.balsadm.backup.generations import GenerationReader, agreed_settings
-from balsad.balsadm.backup.guard_records import GuardRecord, RecordWriter, Role, remove_guard
-from balsad.balsadm.backup.policy import own_table
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.target_setup import changes_directory
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.configuration.policy import own_table
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.configuration.target_setup import changes_directory
+from balsad.balsadm.backup.coordination.runner import read_runner
+from balsad.balsadm.backup.formats.generations import GenerationReader, agreed_settings
+from balsad.balsadm.backup.formats.guard_records import GuardRecord, RecordWriter, Role, remove_guard
 from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact

@@ -9,21 +9,21 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from balsad.balsadm.backup.changes.continuity import has_diverged
-from balsad.balsadm.backup.claims import probe_target
+from balsad.balsadm.backup.catalog.store import newest_anchor, open_for_writing
+from balsad.balsadm.backup.configuration.policy import store_policy
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.configuration.target_setup import report_capabilities
+from balsad.balsadm.backup.coordination.claims import probe_target
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere, refuse_live_history
-from balsad.balsadm.backup.generations import load_generation
-from balsad.balsadm.backup.guard_records import GuardRecord, Role, remove_guard, without_succeeded
-from balsad.balsadm.backup.policy import store_policy
+from balsad.balsadm.backup.formats.generations import load_generation
+from balsad.balsadm.backup.formats.guard_records import GuardRecord, Role, remove_guard, without_succeeded
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.members.continuity import has_diverged
 from balsad.balsadm.backup.protection.draft import Draft, finish
 from balsad.balsadm.backup.protection.findings import load_guards
 from balsad.balsadm.backup.protection.publication import Publication, published
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import JobKind
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.target_setup import report_capabilities
-from balsad.balsadm.backup.timelines.store import newest_anchor, open_for_writing
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact

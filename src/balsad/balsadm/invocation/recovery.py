@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
-from balsad.balsadm.backup.access import require_backup_access
+from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem

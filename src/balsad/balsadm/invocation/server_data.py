@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from contextlib import ExitStack
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember

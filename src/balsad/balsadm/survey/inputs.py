@@ -12,7 +12,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.output.printer import Output
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.settings import BackupSettings
+    from balsad.balsadm.backup.configuration.settings import BackupSettings
 
 
 class Sources(Protocol):
@@ -37,7 +37,7 @@ class PlainSources:
 
     @property
     def backups(self) -> BackupSettings:
-        from balsad.balsadm.backup.settings import BackupSettings
+        from balsad.balsadm.backup.configuration.settings import BackupSettings
 
         return BackupSettings(self.session, {})
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.backup.archive import Backup
+from balsad.balsadm.backup.catalog.archive import Backup
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.axes import TimeAxis
@@ -16,8 +16,8 @@ from balsad.balsadm.ui.markup import Child, Markup, join, link, tag
 from balsad.balsadm.ui.visit import SOON_S, Page, Visit
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.changes.chain import Span
-    from balsad.balsadm.backup.timelines.health import TimelineSummary
+    from balsad.balsadm.backup.catalog.chain import Span
+    from balsad.balsadm.backup.protection.health import TimelineSummary
 
 CALENDAR_DAYS: Final = 14
 STYLES: Final = {"proven": "good", "failed": "bad", "unproven": "warn"}

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.backup.changes.segment import Segment, SegmentError, moments, whole_changes
-from balsad.balsadm.backup.changes.times import time_of_revision
+from balsad.balsadm.backup.formats.segment import Segment, SegmentError, moments, whole_changes
+from balsad.balsadm.backup.formats.times import time_of_revision
 from balsad.balsadm.history.points import search_segments
 from balsad.balsadm.history.segments import StoredChanges
 from balsad.balsadm.invocation.context import Context

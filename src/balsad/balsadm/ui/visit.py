@@ -15,8 +15,8 @@ from balsad.balsadm.ui.words import LiteralNote
 from balsad.client import Client
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.archive import Backup
-    from balsad.balsadm.backup.timelines.health import TimelineSummary
+    from balsad.balsadm.backup.catalog.archive import Backup
+    from balsad.balsadm.backup.protection.health import TimelineSummary
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.history.audit import AuditFilter
     from balsad.balsadm.ui.feed import KeyChange

@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.damage import DamageRecords
+from balsad.balsadm.backup.formats.damage import DamageRecords
+from balsad.balsadm.backup.protection.health import best_health
 from balsad.balsadm.backup.protection.sheet import recovery_sheet
 from balsad.balsadm.backup.targets import directory, open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.health import best_health
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.guard.claims import Claim, ClaimStore

@@ -12,16 +12,16 @@ from pathlib import Path
 import pyrage
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.claims import claim
-from balsad.balsadm.backup.packing import make_packer
-from balsad.balsadm.backup.retention import Keep
-from balsad.balsadm.backup.run import Progress
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.coordination.claims import claim
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
+from balsad.balsadm.backup.full.run import Progress
+from balsad.balsadm.backup.restore_points.resolver import Request, resolve
+from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.resolver import Request, resolve
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
-from balsad.balsadm.backup.verify import drill_backup, fetch
+from balsad.balsadm.backup.verification.verify import drill_backup, fetch
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.client import Client
 from balsad.server.env.real import real_env

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.retention import Keep
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets import open_target
 from balsad.balsadm.backup.targets.objects import s3_options
 from balsad.balsadm.base.problem import USAGE, Problem

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.targets import Item, open_target
 from balsad.balsadm.backup.targets.objects import azure_options, gcs_options, s3_options
 from balsad.balsadm.base.problem import USAGE, Problem

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from balsad.balsadm.backup import claims
+from balsad.balsadm.backup.coordination import claims
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm

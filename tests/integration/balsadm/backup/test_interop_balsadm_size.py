@@ -20,9 +20,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.store import load_catalog
 from bench.cpu import cpu_seconds, memory_mib
 from tests.kit.clients import kubeload
 from tests.kit.clients.v3 import connect

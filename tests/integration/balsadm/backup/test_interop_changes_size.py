@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes.gathering import SegmentBuilder
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.packing import make_packer
+from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.client.codec import encode
 from balsad.client.messages import Event, KeyValue, WatchResponse

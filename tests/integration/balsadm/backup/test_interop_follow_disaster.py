@@ -22,10 +22,10 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS
 from balsad.balsadm.backup.targets import open_target
-from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.history import FileState
 from tests.kit.balsadm.backup_places import PLACES, Place
 from tests.kit.balsadm.balsadm_kit import balsadm

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.packing import new_identity
+from balsad.balsadm.backup.formats.packing import new_identity
 from balsad.balsadm.backup.protection.sheet import recovery_sheet
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.config.cluster_file import load

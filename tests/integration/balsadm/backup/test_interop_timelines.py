@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.member_http import MemberHttp
+from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.client import put_request, sync
 from tests.kit.balsadm.backup_kit import back_up

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from balsad.balsadm.backup.guard_records import GuardRecord, RecordWriter, Role
+from balsad.balsadm.backup.formats.guard_records import GuardRecord, RecordWriter, Role
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.source import Source
-from balsad.balsadm.backup.spool import Spool
+from balsad.balsadm.backup.configuration.spool import Spool
+from balsad.balsadm.backup.members.source import Source
 from balsad.balsadm.cli.app import run
 from balsad.ctl.console import Console
 from balsad.testing import Member

@@ -9,18 +9,18 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.changes.segment import Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.generations import Generation, agreed_settings, publish_generation
-from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity
-from balsad.balsadm.backup.policy import load_policy
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.configuration.policy import load_policy
+from balsad.balsadm.backup.formats.generations import Generation, agreed_settings, publish_generation
+from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_identity
+from balsad.balsadm.backup.formats.segment import Segment
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.protection.draft import begin, finish
 from balsad.balsadm.backup.protection.keys import choose_keys
 from balsad.balsadm.backup.protection.publication import plan_publications
 from balsad.balsadm.backup.protection.sheet import refresh_sheet
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm

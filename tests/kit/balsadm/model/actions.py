@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pyrage
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.timelines import restores
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.catalog import restores
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.operations.recover import new_data
 from balsad.client import Client
 from balsad.client.kv import delete_request, put_request

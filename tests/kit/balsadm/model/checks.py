@@ -23,10 +23,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.timelines import resolver
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.restore_points import resolver
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import verifier
 from balsad.client.codec import decode

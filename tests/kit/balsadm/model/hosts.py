@@ -22,11 +22,15 @@ from typing import Any
 
 import pytest
 
-from balsad.balsadm.backup import archive, drill, manifest, run, settings, source, verify
-from balsad.balsadm.backup.changes import merging, outbox, verification
-from balsad.balsadm.backup.member_http import MemberHttp
+from balsad.balsadm.backup.catalog import archive, store
+from balsad.balsadm.backup.changes import merging, outbox
+from balsad.balsadm.backup.configuration import settings
+from balsad.balsadm.backup.formats import manifest
+from balsad.balsadm.backup.full import run
+from balsad.balsadm.backup.members import source
+from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.backup.targets import Target, open_target
-from balsad.balsadm.backup.timelines import store
+from balsad.balsadm.backup.verification import chains, drill, verify
 from balsad.balsadm.cli.backup import backups
 from balsad.balsadm.cli.backup import verify as verify_command
 from balsad.balsadm.cli.repair import restore
@@ -133,7 +137,7 @@ def simulated_hosts(clock: Clock, directory: Path) -> Iterator[None]:
         patch.setattr(MemberHttp, "clock_offset_ms", clock_offset_ms)
         patch.setattr(MemberHttp, "has_v2_keys", lambda _: False)
         patch.setattr(source.Source, "save", _corrupting(source.Source.save))
-        for module in (run, verify, verification):
+        for module in (run, verify, chains):
             patch.setattr(module, "Drill", InProcessDrill)
         for module in (merging, outbox):
             patch.setattr(module, "RUN", MERGE_RUN)

@@ -12,22 +12,25 @@ from typing import Any
 
 from pytest import MonkeyPatch
 
-from balsad.balsadm.backup import retention, targets
-from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.changes import archiver, member, watching
+from balsad.balsadm.backup import targets
+from balsad.balsadm.backup.catalog import restores
+from balsad.balsadm.backup.catalog.archive import Backup
+from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.changes import archiver, watching
 from balsad.balsadm.backup.changes.lease_lists import LeaseLister
 from balsad.balsadm.backup.changes.leases import LeaseLookup
 from balsad.balsadm.backup.changes.scheduler import Scheduler
-from balsad.balsadm.backup.changes.times import ClusterClock
-from balsad.balsadm.backup.timelines import by_time, placement, restores
-from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
+from balsad.balsadm.backup.formats.times import ClusterClock
+from balsad.balsadm.backup.full import placement
+from balsad.balsadm.backup.members import member
+from balsad.balsadm.backup.restore_points import by_time, retention
+from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     Refusal,
     Request,
 )
-from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
+from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cli.repair import restore
 from balsad.balsadm.history import sources, verifier

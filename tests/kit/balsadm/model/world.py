@@ -12,13 +12,13 @@ from itertools import count
 from pathlib import Path
 from typing import Any
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.changes.options import Options, Timings
 from balsad.balsadm.backup.changes.scheduler import BackupActions
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.packing import make_packer
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.base.problem import Problem
 from balsad.client import Client
 from tests.kit.balsadm.model.hosts import Clock, Host

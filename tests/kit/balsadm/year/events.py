@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from balsad.balsadm.backup.packing import new_identity
+from balsad.balsadm.backup.formats.packing import new_identity
 from balsad.errors import MemberNotFoundError, MemberNotLearnerError, RequestError
 from tests.kit.balsadm.model.checks import require
 from tests.kit.balsadm.year.site import MAX_LAG_S, PATIENCE_S, Site

@@ -22,12 +22,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from balsad.balsadm.backup import claims, generations, run, verify
-from balsad.balsadm.backup.changes import verification
 from balsad.balsadm.backup.changes.options import Timings
+from balsad.balsadm.backup.coordination import claims
+from balsad.balsadm.backup.formats import generations
+from balsad.balsadm.backup.full import run
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets import objects
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.backup.verification import chains, verify
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.backup import protect
 from balsad.balsadm.commands import make_root
@@ -105,7 +107,7 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
     systemd.systemctl, systemd.read_log = systemctl, lambda *_: []
     objects.open_objects = open_bucket
     subcommand.subprocess = SimpleNamespace(run=_run_in_process, TimeoutExpired=subprocess.TimeoutExpired)
-    for module in (run, verify, verification):
+    for module in (run, verify, chains):
         module.Drill = InProcessDrill
     known = {field.name for field in fields(Timings)}
     archiving.TIMINGS = timings = Timings(**{name: value for name, value in ARCHIVER_TIMINGS.items() if name in known})

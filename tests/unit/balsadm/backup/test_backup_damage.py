@@ -2,9 +2,9 @@
 
 import pytest
 
-from balsad.balsadm.backup.changes.segment import Segment
-from balsad.balsadm.backup.changes.store import ChangeStore, SegmentDamagedError
-from balsad.balsadm.backup.damage import DamageRecords
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore, SegmentDamagedError
+from balsad.balsadm.backup.formats.damage import DamageRecords
+from balsad.balsadm.backup.formats.segment import Segment
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.problem import Problem
 from tests.kit.balsadm.model.store import MemoryTarget

@@ -4,15 +4,15 @@ import socket
 
 import pytest
 
-from balsad.balsadm.backup import generations
-from balsad.balsadm.backup.generations import (
+from balsad.balsadm.backup.formats import generations
+from balsad.balsadm.backup.formats.generations import (
     Generation,
     GenerationReader,
     agreed_settings,
     load_generation,
     publish_generation,
 )
-from balsad.balsadm.backup.guard_records import (
+from balsad.balsadm.backup.formats.guard_records import (
     GuardRecord,
     RecordWriter,
     Role,

@@ -8,16 +8,16 @@ from datetime import UTC, datetime
 
 import pytest
 
-from balsad.balsadm.backup.archive import EVERYTHING, Archive, Scope
-from balsad.balsadm.backup.changes.segment import Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Scope
+from balsad.balsadm.backup.catalog.listing import lacks_summary, save_summary
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import load_catalog, record_backup, write_record
+from balsad.balsadm.backup.formats.anchor import make_anchor
+from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.formats.segment import Segment
+from balsad.balsadm.backup.formats.timeline import Timeline
+from balsad.balsadm.backup.protection.health import assess
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item
-from balsad.balsadm.backup.timelines.anchor import make_anchor
-from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.listing import lacks_summary, save_summary
-from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, write_record
-from balsad.balsadm.backup.timelines.timeline import Timeline
 from tests.kit.balsadm.model.store import MemoryTarget
 
 DAY_S = 86400

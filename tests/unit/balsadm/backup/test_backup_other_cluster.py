@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
-from balsad.balsadm.backup.timelines.anchor import make_anchor
-from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, write_record
-from balsad.balsadm.backup.timelines.timeline import Timeline
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.store import load_catalog, record_backup, write_record
+from balsad.balsadm.backup.formats.anchor import make_anchor
+from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.formats.timeline import Timeline
+from balsad.balsadm.backup.protection.health import assess
 from tests.kit.balsadm.model.store import MemoryTarget
 
 PRODUCTION = Timeline(id="a", sequence=1, cluster="prod", cluster_id="a", directory="a", addresses=("10.0.0.1:2379",))

@@ -9,16 +9,16 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.segment import Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
-from balsad.balsadm.backup.metadata_cache import MetadataCache
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.metadata_cache import MetadataCache
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import load_catalog, record_backup, write_record
+from balsad.balsadm.backup.formats.anchor import make_anchor
+from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.formats.segment import Segment
+from balsad.balsadm.backup.formats.timeline import Timeline
+from balsad.balsadm.backup.protection.health import assess
 from balsad.balsadm.backup.targets import Item
-from balsad.balsadm.backup.timelines.anchor import make_anchor
-from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.store import load_catalog, record_backup, write_record
-from balsad.balsadm.backup.timelines.timeline import Timeline
 from tests.kit.balsadm.model.store import Files, MemoryTarget
 
 BACKUPS = 720

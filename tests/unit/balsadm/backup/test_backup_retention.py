@@ -7,11 +7,11 @@ from datetime import UTC, datetime, timedelta
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsad.balsadm.backup import retention
-from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.manifest import FileFacts, Manifest
-from balsad.balsadm.backup.retention import Keep
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory, assign_backups
+from balsad.balsadm.backup.catalog.archive import Backup
+from balsad.balsadm.backup.catalog.model import ClusterHistory, assign_backups
+from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest
+from balsad.balsadm.backup.restore_points import retention
+from balsad.balsadm.backup.restore_points.retention import Keep
 
 NOW = datetime(2026, 12, 18, 12, tzinfo=UTC)
 PROOF = ("proof-20261218T150000Z.json",)

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from balsad.balsadm.backup.timelines.health import BackupHealth
+from balsad.balsadm.backup.protection.health import BackupHealth
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown

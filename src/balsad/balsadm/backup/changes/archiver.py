@@ -22,30 +22,30 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog import store as timelines
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.emptied import NewHistory, classify_break
+from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore, Election, ReplacedError
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
-from balsad.balsadm.backup.changes.member import StreamEndedError, choose_endpoint
 from balsad.balsadm.backup.changes.observing import Heartbeats, Pulsing
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import QUEUED, Outbox, remove_unmerged
-from balsad.balsadm.backup.changes.runner import LOCK, load_runner, try_lock
 from balsad.balsadm.backup.changes.scheduler import BackupActions, Scheduler
-from balsad.balsadm.backup.changes.segment import SegmentError
 from balsad.balsadm.backup.changes.standby import IDLE_POLLS, Standby, StandbyDecision
-from balsad.balsadm.backup.changes.store import Candidate, ChangeStore, Election, ReplacedError
-from balsad.balsadm.backup.changes.times import ClusterClock
 from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere, may_serve_other_cluster, refuse_live_history
-from balsad.balsadm.backup.generations import OUTDATED
-from balsad.balsadm.backup.manifest import format_time
-from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.timelines import store as timelines
-from balsad.balsadm.backup.timelines.anchor import Anchor, Break
-from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.emptied import NewHistory, classify_break
-from balsad.balsadm.backup.timelines.observations import parse_record
-from balsad.balsadm.backup.timelines.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.coordination.runner import LOCK, load_runner, try_lock
+from balsad.balsadm.backup.formats.anchor import Anchor, Break
+from balsad.balsadm.backup.formats.generations import OUTDATED
+from balsad.balsadm.backup.formats.manifest import format_time
+from balsad.balsadm.backup.formats.observations import parse_record
+from balsad.balsadm.backup.formats.packing import AGE
+from balsad.balsadm.backup.formats.segment import SegmentError
+from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.formats.times import ClusterClock
+from balsad.balsadm.backup.members.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
+from balsad.balsadm.backup.members.member import StreamEndedError, choose_endpoint
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.client.client import Client

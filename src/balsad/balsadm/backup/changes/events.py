@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import ClassVar
 
-from balsad.balsadm.backup.timelines.timeline import DIVERGED
+from balsad.balsadm.backup.formats.timeline import DIVERGED
 from balsad.balsadm.base.problem import Problem
 
 

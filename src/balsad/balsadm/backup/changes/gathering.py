@@ -10,7 +10,9 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from balsad.balsadm.backup.changes.lag import LagTracker
-from balsad.balsadm.backup.changes.segment import (
+from balsad.balsadm.backup.formats.anchor import OVERLAP, Anchor, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.formats.observations import Delay
+from balsad.balsadm.backup.formats.segment import (
     EVENT,
     HEAD,
     LeaseList,
@@ -20,9 +22,7 @@ from balsad.balsadm.backup.changes.segment import (
     encode_lease_ttl,
     read_change,
 )
-from balsad.balsadm.backup.changes.times import TIME_TOLERANCE_MS
-from balsad.balsadm.backup.timelines.anchor import OVERLAP, Anchor, digest_revisions, make_anchor, overlap_start
-from balsad.balsadm.backup.timelines.observations import Delay
+from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS
 from balsad.base.wire import read_uvarint
 
 MOMENT_MS: Final = 100

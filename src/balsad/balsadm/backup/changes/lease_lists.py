@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from balsad.balsadm.backup.changes.segment import LeaseList
+from balsad.balsadm.backup.formats.segment import LeaseList
 from balsad.balsadm.cluster.members import run_concurrently
 from balsad.client.client import Client
 from balsad.client.loops import sleep

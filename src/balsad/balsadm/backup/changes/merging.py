@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.backup.changes.segment import Segment
+from balsad.balsadm.backup.formats.segment import Segment
 
 RUN: Final = 60
 BYTES_MAX: Final = 8 << 20

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.member import read_position, status_code
 from balsad.balsadm.backup.changes.options import Timings
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.timelines.observations import AuthState, Observation
+from balsad.balsadm.backup.formats.observations import AuthState, Observation
+from balsad.balsadm.backup.members.member import read_position, status_code
+from balsad.balsadm.backup.members.member_http import MemberHttp
 from balsad.balsadm.base.problem import Problem
 from balsad.client.client import Client
 from balsad.errors import (

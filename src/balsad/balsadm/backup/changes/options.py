@@ -6,10 +6,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, TAKEOVER_S
-from balsad.balsadm.backup.generations import Generation
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.packing import Packer
+from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S, TAKEOVER_S
+from balsad.balsadm.backup.formats.generations import Generation
+from balsad.balsadm.backup.formats.packing import Packer
+from balsad.balsadm.backup.members.member_http import MemberHttp
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

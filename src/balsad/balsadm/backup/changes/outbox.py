@@ -18,14 +18,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore, ReplacedError
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.merging import LEVELS, RUN, Merging
 from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.segment import HEAD, Segment, SegmentError, parse_name
-from balsad.balsadm.backup.changes.store import ChangeStore, ReplacedError
-from balsad.balsadm.backup.packing import AGE, ZSTD, Packer, best_compression, unpack
-from balsad.balsadm.backup.timelines.anchor import Anchor, digest_revisions, make_anchor, overlap_start
-from balsad.balsadm.backup.timelines.observations import Delay, Record, parse_record
+from balsad.balsadm.backup.formats.anchor import Anchor, digest_revisions, make_anchor, overlap_start
+from balsad.balsadm.backup.formats.observations import Delay, Record, parse_record
+from balsad.balsadm.backup.formats.packing import AGE, ZSTD, Packer, best_compression, unpack
+from balsad.balsadm.backup.formats.segment import HEAD, Segment, SegmentError, parse_name
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
 
 QUEUED: Final = ".new"

@@ -9,26 +9,26 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.backup.archive import EVERYTHING, Archive
+from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive
+from balsad.balsadm.backup.catalog.chain import reach
+from balsad.balsadm.backup.catalog.listing import SUMMARIES, lacks_summary, save_summary
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import load_catalog, write_record
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.chain import reach
 from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.changes.verification import needs_verification
-from balsad.balsadm.backup.damage import DAMAGE, DamageRecords
-from balsad.balsadm.backup.generations import OUTDATED
-from balsad.balsadm.backup.pruning import check_before_segments_expire
-from balsad.balsadm.backup.retention import remove_expired_segments
-from balsad.balsadm.backup.timelines.anchor import make_anchor
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.listing import SUMMARIES, lacks_summary, save_summary
-from balsad.balsadm.backup.timelines.observations import AuthState
-from balsad.balsadm.backup.timelines.store import load_catalog, write_record
-from balsad.balsadm.backup.timelines.timeline import Timeline
-from balsad.balsadm.backup.timelines.users import (
+from balsad.balsadm.backup.formats.anchor import make_anchor
+from balsad.balsadm.backup.formats.damage import DAMAGE, DamageRecords
+from balsad.balsadm.backup.formats.generations import OUTDATED
+from balsad.balsadm.backup.formats.observations import AuthState
+from balsad.balsadm.backup.formats.timeline import Timeline
+from balsad.balsadm.backup.restore_points.retention import remove_expired_segments
+from balsad.balsadm.backup.restore_points.users import (
     users_periods,
 )
+from balsad.balsadm.backup.verification.chains import needs_verification
+from balsad.balsadm.backup.verification.pruning import check_before_segments_expire
 from balsad.balsadm.base.problem import Problem, reason
 
 _RETRY_S_MAX: Final = 900.0

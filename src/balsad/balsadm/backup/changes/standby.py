@@ -11,11 +11,11 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Final
 
-from balsad.balsadm.backup.changes.leadership import SILENT_PULSES, TakeoverTimer
+from balsad.balsadm.backup.catalog.model import Catalog
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore, Election, Pulses
+from balsad.balsadm.backup.catalog.store import has_newer_timeline
 from balsad.balsadm.backup.changes.options import Timings
-from balsad.balsadm.backup.changes.store import ChangeStore, Election, Pulses
-from balsad.balsadm.backup.timelines.catalog import Catalog
-from balsad.balsadm.backup.timelines.store import has_newer_timeline
+from balsad.balsadm.backup.coordination.leadership import SILENT_PULSES, TakeoverTimer
 
 IDLE_POLLS: Final = 5
 """What is not urgent is read in only one of this many polls."""

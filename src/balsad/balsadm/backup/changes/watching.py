@@ -16,12 +16,18 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.catching_up import events_after, lease_ttls_of, snapshot_digests
 from balsad.balsadm.backup.changes.gathering import SegmentBuilder, SkippedError
 from balsad.balsadm.backup.changes.lag import LagTracker
 from balsad.balsadm.backup.changes.lease_lists import LeaseLister
 from balsad.balsadm.backup.changes.leases import LeaseLookup
-from balsad.balsadm.backup.changes.member import (
+from balsad.balsadm.backup.changes.observing import Observer
+from balsad.balsadm.backup.changes.options import Options
+from balsad.balsadm.backup.changes.outbox import Outbox
+from balsad.balsadm.backup.formats.anchor import Anchor, Break, check_events, check_position
+from balsad.balsadm.backup.formats.catching_up import events_after, lease_ttls_of, snapshot_digests
+from balsad.balsadm.backup.formats.observations import AuthState, Observation
+from balsad.balsadm.backup.formats.timeline import Reason, Timeline
+from balsad.balsadm.backup.members.member import (
     CompactedError,
     StreamEndedError,
     choose_endpoint,
@@ -31,12 +37,6 @@ from balsad.balsadm.backup.changes.member import (
     read_position,
     status_code,
 )
-from balsad.balsadm.backup.changes.observing import Observer
-from balsad.balsadm.backup.changes.options import Options
-from balsad.balsadm.backup.changes.outbox import Outbox
-from balsad.balsadm.backup.timelines.anchor import Anchor, Break, check_events, check_position
-from balsad.balsadm.backup.timelines.observations import AuthState, Observation
-from balsad.balsadm.backup.timelines.timeline import Reason, Timeline
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import single_endpoint

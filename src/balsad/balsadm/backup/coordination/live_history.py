@@ -9,12 +9,12 @@ from dataclasses import replace
 from itertools import count
 from typing import Final
 
-from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, SILENT_PULSES
-from balsad.balsadm.backup.changes.store import Election, Pulses
+from balsad.balsadm.backup.catalog.model import Catalog, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import Election, Pulses
+from balsad.balsadm.backup.catalog.store import has_newer_timeline, open_for_writing
+from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S, SILENT_PULSES
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.targets import Target
-from balsad.balsadm.backup.timelines.catalog import Catalog, StoredTimeline
-from balsad.balsadm.backup.timelines.store import has_newer_timeline, open_for_writing
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.redaction import redact
 

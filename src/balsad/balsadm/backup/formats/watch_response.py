@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from balsad.balsadm.backup.changes.segment import (
+from balsad.balsadm.backup.formats.segment import (
     EVENT,
 )
 from balsad.base.wire import read_uvarint

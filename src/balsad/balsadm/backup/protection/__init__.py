@@ -6,4 +6,5 @@ keys.py         encryption, and the change of the key
 publication.py  stores the next generation in each target, or takes it back
 sheet.py        the recovery sheet
 findings.py     outdated policies, and guards that are lost, fail or disagree
+health.py       lag, failed verifications and restorable ranges, for status, doctor, the guard and the web UI
 """

@@ -16,10 +16,20 @@ from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.generations import OUTDATED, RECIPIENTS, Generation, load_generation
-from balsad.balsadm.backup.guard_records import GuardRecord, read_guards
-from balsad.balsadm.backup.policy import load_policy, stored_recipients
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.model import Catalog
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.configuration.policy import load_policy, stored_recipients
+from balsad.balsadm.backup.configuration.settings import (
+    FULL_BACKUP_INTERVAL,
+    KEEP,
+    KEEP_RULES,
+    copy_table,
+    settings_of_flags,
+)
+from balsad.balsadm.backup.formats.generations import OUTDATED, RECIPIENTS, Generation, load_generation
+from balsad.balsadm.backup.formats.guard_records import GuardRecord, read_guards
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.protection.keys import choose_keys
 from balsad.balsadm.backup.protection.stores import (
     Flags,
@@ -30,11 +40,7 @@ from balsad.balsadm.backup.protection.stores import (
     without_store,
 )
 from balsad.balsadm.backup.schedule.job import Interval
-from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, KEEP, KEEP_RULES, copy_table, settings_of_flags
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
-from balsad.balsadm.backup.timelines.catalog import Catalog
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import USAGE, Problem, ignored, unknown
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.config.file_changes import FileChange

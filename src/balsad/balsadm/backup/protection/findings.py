@@ -6,10 +6,10 @@ import socket
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from balsad.balsadm.backup.generations import OUTDATED, RECIPIENTS, Generation
-from balsad.balsadm.backup.guard_records import GuardRecord, Role, read_guards
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.timelines.listing import list_needed
+from balsad.balsadm.backup.catalog.listing import list_needed
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.formats.generations import OUTDATED, RECIPIENTS, Generation
+from balsad.balsadm.backup.formats.guard_records import GuardRecord, Role, read_guards
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import quote

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 
-from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.packing import can_decrypt, make_packer, new_identity, read_identity
+from balsad.balsadm.backup.catalog.archive import Backup
+from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_identity, read_identity
 from balsad.balsadm.backup.protection.stores import Flags, Table
-from balsad.balsadm.backup.retention import Keep
+from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem, ignored, os_errors_as
 from balsad.balsadm.config.file_changes import FileChange

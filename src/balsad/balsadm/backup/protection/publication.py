@@ -12,11 +12,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
-from balsad.balsadm.backup.generations import RECIPIENTS, Generation, agreed_settings, publish_generation
-from balsad.balsadm.backup.guard_records import GuardRecord
+from balsad.balsadm.backup.formats.generations import RECIPIENTS, Generation, agreed_settings, publish_generation
+from balsad.balsadm.backup.formats.guard_records import GuardRecord
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.protection.draft import Draft, StoredState, tables_of
 from balsad.balsadm.backup.targets import Target, is_same_target
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.balsadm.base.problem import Problem
 
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from balsad.balsadm.backup.policy import public_policy
+from balsad.balsadm.backup.configuration.policy import public_policy
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.files import PUBLIC_FILE
 from balsad.balsadm.base.redaction import redact

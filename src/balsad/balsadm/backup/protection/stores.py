@@ -7,9 +7,9 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 
-from balsad.balsadm.backup.archive import Archive, Scope
-from balsad.balsadm.backup.target_options import parse_options, with_options
+from balsad.balsadm.backup.catalog.archive import Archive, Scope
 from balsad.balsadm.backup.targets import is_same_target, normalize_url, open_target
+from balsad.balsadm.backup.targets.options import parse_options, with_options
 from balsad.balsadm.base.files import PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import has_credentials

@@ -12,8 +12,8 @@ from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import Any, Final
 
+from balsad.balsadm.backup.configuration.settings import parse_time_of_day
 from balsad.balsadm.backup.schedule.requirements import Requirements, find_requirements
-from balsad.balsadm.backup.settings import parse_time_of_day
 from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import has_credentials

@@ -7,15 +7,15 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
-from balsad.balsadm.backup.archive import LATEST, Archive
-from balsad.balsadm.backup.claims import probe_target
-from balsad.balsadm.backup.packing import can_decrypt
-from balsad.balsadm.backup.policy import identity_of, store_policy, stored_recipients
-from balsad.balsadm.backup.run import BackupOutcome
-from balsad.balsadm.backup.settings import KEEP, settings_of_flags
-from balsad.balsadm.backup.target_setup import report_capabilities
+from balsad.balsadm.backup.catalog.archive import LATEST, Archive
+from balsad.balsadm.backup.configuration.policy import identity_of, store_policy, stored_recipients
+from balsad.balsadm.backup.configuration.selection import load_targets
+from balsad.balsadm.backup.configuration.settings import KEEP, settings_of_flags
+from balsad.balsadm.backup.configuration.target_setup import report_capabilities
+from balsad.balsadm.backup.coordination.claims import probe_target
+from balsad.balsadm.backup.formats.packing import can_decrypt
+from balsad.balsadm.backup.full.run import BackupOutcome
 from balsad.balsadm.backup.targets import is_same_target
-from balsad.balsadm.backup.timelines.selection import load_targets
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.session import FAILURES

@@ -12,26 +12,26 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
-from balsad.balsadm.backup.claims import OtherRunner
-from balsad.balsadm.backup.generations import OUTDATED, load_generation
-from balsad.balsadm.backup.manifest import Manifest, format_time
-from balsad.balsadm.backup.member_http import MemberHttp
-from balsad.balsadm.backup.metrics import write_metrics
-from balsad.balsadm.backup.packing import AGE, make_packer
-from balsad.balsadm.backup.policy import own_table, require_encryption
-from balsad.balsadm.backup.pruning import check_before_segments_expire, remove_expired_backups
-from balsad.balsadm.backup.retention import Keep, expired_backups, remove_expired_segments
-from balsad.balsadm.backup.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
+from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Backup
+from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.configuration.policy import own_table, require_encryption
+from balsad.balsadm.backup.configuration.selection import find_backup, select_history
+from balsad.balsadm.backup.configuration.target_setup import check_new_target, is_target_full
+from balsad.balsadm.backup.coordination.claims import OtherRunner
+from balsad.balsadm.backup.formats.generations import OUTDATED, load_generation
+from balsad.balsadm.backup.formats.manifest import Manifest, format_time
+from balsad.balsadm.backup.formats.metrics import write_metrics
+from balsad.balsadm.backup.formats.packing import AGE, make_packer
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, addresses_of
+from balsad.balsadm.backup.full.run import BackupOutcome, BackupRun, Options, Progress, ensure_backup
+from balsad.balsadm.backup.members.member_http import MemberHttp
+from balsad.balsadm.backup.members.source import Source
+from balsad.balsadm.backup.protection.health import assess, cluster_revision, revision_after_listing
+from balsad.balsadm.backup.restore_points.retention import Keep, expired_backups, remove_expired_segments
 from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
-from balsad.balsadm.backup.source import Source
-from balsad.balsadm.backup.target_setup import check_new_target, is_target_full
-from balsad.balsadm.backup.timelines.catalog import Catalog, ClusterHistory
-from balsad.balsadm.backup.timelines.health import assess, cluster_revision, revision_after_listing
-from balsad.balsadm.backup.timelines.selection import find_backup, select_history
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, addresses_of
+from balsad.balsadm.backup.verification.pruning import check_before_segments_expire, remove_expired_backups
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.shell import command_line

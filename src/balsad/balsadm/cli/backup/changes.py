@@ -8,21 +8,21 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from itertools import zip_longest
 
-from balsad.balsadm.backup.archive import Archive, Backup
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.timelines.health import (
+from balsad.balsadm.backup.catalog.archive import Archive, Backup
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.protection.health import (
     BackupHealth,
     TimelineSummary,
     range_fields,
     range_note,
     whole_seconds,
 )
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.restore_points.outcomes import (
     EmptiedClusterError,
     Refusal,
     Request,
 )
-from balsad.balsadm.backup.timelines.resolver import resolve
+from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.reporting import time_text
@@ -121,7 +121,7 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
 
 def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) -> None:
     """Read all segments of a timeline. Raises Problem."""
-    from balsad.balsadm.backup.changes.verification import check_segments, missing_segments
+    from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
 
     segments = stored.listed_segments
     if not segments:
@@ -140,7 +140,7 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
 
 def verify_changes(context: Context, archive: Archive, stored: StoredTimeline, backup: Backup) -> None:
     """Compare a full backup with the previous one and the segments between them. Raises Problem."""
-    from balsad.balsadm.backup.changes.verification import base_before, verify_chain
+    from balsad.balsadm.backup.verification.chains import base_before, verify_chain
 
     before = base_before(stored, backup)
     if before is None:

@@ -19,10 +19,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from balsad.balsadm.backup.access import require_backup_access
-from balsad.balsadm.backup.guard_records import GuardRecord
-from balsad.balsadm.backup.packing import AGE
-from balsad.balsadm.backup.policy import histories_at
+from balsad.balsadm.backup.configuration.policy import histories_at
+from balsad.balsadm.backup.configuration.settings import FULL_BACKUP_INTERVAL, BackupSettings
+from balsad.balsadm.backup.formats.guard_records import GuardRecord
+from balsad.balsadm.backup.formats.packing import AGE
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.backup.protection.draft import Draft, begin, read_catalog
 from balsad.balsadm.backup.protection.keys import backups_of_other_keys, last_expiry
 from balsad.balsadm.backup.protection.publication import Publication, plan_publications
@@ -30,9 +32,7 @@ from balsad.balsadm.backup.protection.sheet import recovery_sheet, second_guard_
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.settings import FULL_BACKUP_INTERVAL, BackupSettings
 from balsad.balsadm.backup.targets import is_same_target
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line

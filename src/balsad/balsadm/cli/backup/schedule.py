@@ -6,13 +6,13 @@ import os
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.backup.configuration.selection import load_history
+from balsad.balsadm.backup.configuration.settings import KEEP, BackupSettings, parse_time_of_day
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.cron import cron_line
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
-from balsad.balsadm.backup.settings import KEEP, BackupSettings, parse_time_of_day
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
-from balsad.balsadm.backup.timelines.selection import load_history
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import parse_duration

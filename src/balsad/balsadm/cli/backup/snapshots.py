@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from contextlib import closing
 from datetime import UTC, datetime
 
-from balsad.balsadm.backup.archive import LATEST
-from balsad.balsadm.backup.drill import Drill
-from balsad.balsadm.backup.manifest import format_time
-from balsad.balsadm.backup.run import read_revisions
-from balsad.balsadm.backup.timelines.listing import list_needed
+from balsad.balsadm.backup.catalog.archive import LATEST
+from balsad.balsadm.backup.catalog.listing import list_needed
+from balsad.balsadm.backup.formats.manifest import format_time
+from balsad.balsadm.backup.full.run import read_revisions
+from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.base.state_dir import scratch_dir

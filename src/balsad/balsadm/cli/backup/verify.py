@@ -9,12 +9,12 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
-from balsad.balsadm.backup.archive import EVERYTHING, Archive, Backup
-from balsad.balsadm.backup.timelines.catalog import ClusterHistory
-from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.outcomes import EmptiedClusterError
-from balsad.balsadm.backup.timelines.selection import find_backup, load_history, require_response
-from balsad.balsadm.backup.verify import drill_backup
+from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Backup
+from balsad.balsadm.backup.catalog.model import ClusterHistory
+from balsad.balsadm.backup.configuration.selection import find_backup, load_history, require_response
+from balsad.balsadm.backup.protection.health import assess
+from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
+from balsad.balsadm.backup.verification.verify import drill_backup
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cli.backup import backup_place
@@ -103,7 +103,7 @@ def _report_lost_backups(context: Context, history: ClusterHistory, verified: Ba
 
 def _verify_all(context: Context) -> None:
     """Read every file that one target retains of the cluster, then print what can be restored."""
-    from balsad.balsadm.backup.full_check import check_history
+    from balsad.balsadm.backup.verification.full_check import check_history
 
     output, settings = context.output, context.backups
     if settings.copy_url:

@@ -110,7 +110,7 @@ def _show_leftovers(context: Context) -> None:
 def _show_backups(context: Context, report: Report) -> None:
     if report.facts.backup_health is None and report.facts.copy_health is None:
         return
-    from balsad.balsadm.backup.timelines.health import range_fields, range_note
+    from balsad.balsadm.backup.protection.health import range_fields, range_note
 
     output, targets = context.output, []
     for health, is_copy in ((report.facts.backup_health, False), (report.facts.copy_health, True)):

@@ -8,9 +8,9 @@ import time
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
-from balsad.balsadm.backup.guard_records import Role, read_guards
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.formats.guard_records import Role, read_guards
 from balsad.balsadm.backup.schedule.installed import installed_jobs, job_findings
-from balsad.balsadm.backup.timelines.store import load_catalog
 from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact

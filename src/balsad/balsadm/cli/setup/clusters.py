@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final
 
-from balsad.balsadm.backup.access import require_backup_access
+from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.shell import command_line

@@ -22,7 +22,7 @@ def member_names(context: Context) -> list[str]:
 
 def backup_names(context: Context) -> list[str]:
     """The newest first."""
-    from balsad.balsadm.backup.manifest import FILE_NAME
+    from balsad.balsadm.backup.formats.manifest import FILE_NAME
 
     files = (item.name.partition("/") for item in context.backups.target(patient=False).list())
     return ["latest", *sorted((backup for backup, _, name in files if name == FILE_NAME), reverse=True)]

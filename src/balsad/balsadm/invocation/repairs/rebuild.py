@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass
 
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line

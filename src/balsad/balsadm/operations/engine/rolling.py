@@ -21,9 +21,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import ClassVar, Final, TypeVar
 
-from balsad.balsadm.backup.drill import Drill
-from balsad.balsadm.backup.member_snapshot import save_snapshot
-from balsad.balsadm.backup.source import LiveHash
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.source import LiveHash
+from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem

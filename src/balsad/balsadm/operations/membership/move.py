@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, Problem

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import connect

@@ -17,7 +17,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost

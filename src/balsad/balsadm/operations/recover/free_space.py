@@ -19,7 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes

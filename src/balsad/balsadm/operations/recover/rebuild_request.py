@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.operations.certs.keys import KeyFile

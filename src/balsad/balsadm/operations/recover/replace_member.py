@@ -24,7 +24,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork

@@ -22,7 +22,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.cluster.cluster_client import ClusterClient

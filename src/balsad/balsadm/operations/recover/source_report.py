@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.timelines.health import stored_revision
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.protection.health import stored_revision
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.session import ClusterSession

@@ -16,10 +16,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.settings import OPTIONS, BackupSettings
-from balsad.balsadm.backup.timelines.restores import RestoreOrigin, highest_revision, record_restore
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin, highest_revision, record_restore
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.configuration.settings import OPTIONS, BackupSettings
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir

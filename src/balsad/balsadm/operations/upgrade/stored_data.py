@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from balsad.balsadm.backup.member_snapshot import save_snapshot
+from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json

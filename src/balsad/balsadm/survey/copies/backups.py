@@ -19,19 +19,19 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.backup.archive import Archive
-from balsad.balsadm.backup.changes.member import compare_events
-from balsad.balsadm.backup.changes.restore import OtherHistoryError, build
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.settings import BackupSettings
-from balsad.balsadm.backup.timelines.anchor import Anchor
-from balsad.balsadm.backup.timelines.by_revision import furthest
-from balsad.balsadm.backup.timelines.catalog import StoredTimeline
-from balsad.balsadm.backup.timelines.outcomes import RestorePoint
-from balsad.balsadm.backup.timelines.recency import counterpart
-from balsad.balsadm.backup.timelines.selection import TargetHistory, load_targets, newest_target
-from balsad.balsadm.backup.timelines.store import newest_anchor
-from balsad.balsadm.backup.timelines.timeline import DIVERGED, addresses_of
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.model import StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import newest_anchor
+from balsad.balsadm.backup.configuration.selection import TargetHistory, load_targets, newest_target
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.formats.anchor import Anchor
+from balsad.balsadm.backup.formats.timeline import DIVERGED, addresses_of
+from balsad.balsadm.backup.members.member import compare_events
+from balsad.balsadm.backup.restore_points.by_revision import furthest
+from balsad.balsadm.backup.restore_points.outcomes import RestorePoint
+from balsad.balsadm.backup.restore_points.recency import counterpart
+from balsad.balsadm.backup.verification.restore import OtherHistoryError, build
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet

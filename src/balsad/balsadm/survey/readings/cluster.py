@@ -28,7 +28,7 @@ from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence, Rival, Stranger
 
 if TYPE_CHECKING:
-    from balsad.balsadm.backup.timelines.health import BackupHealth
+    from balsad.balsadm.backup.protection.health import BackupHealth
     from balsad.balsadm.cluster.member_records import KnownMember
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.hosts.transport.interface import Refusal

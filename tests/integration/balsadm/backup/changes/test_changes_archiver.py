@@ -13,13 +13,13 @@ from types import SimpleNamespace
 import pyrage
 import pytest
 
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.outbox import QUEUED
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.packing import make_packer
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.targets import open_target
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.timeline import Reason
 from balsad.balsadm.base.problem import Problem
 from balsad.client import Client, delete_request, put_request
 from balsad.server.lease.lessor import decode_lease

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.merging import RUN
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.changes.outbox import Outbox
-from balsad.balsadm.backup.changes.segment import HEAD, Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.packing import make_packer
+from balsad.balsadm.backup.formats.packing import make_packer
+from balsad.balsadm.backup.formats.segment import HEAD, Segment
 from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 from tests.kit.waiting import wait_until

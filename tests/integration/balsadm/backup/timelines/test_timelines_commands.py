@@ -17,12 +17,12 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.backup.archive import Archive
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
+from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.changes import events
-from balsad.balsadm.backup.changes.store import ChangeStore
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.balsadm.backup.timelines.store import load_catalog
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import Answer, balsadm
 from tests.kit.balsadm.following import QUICK, archiving, keys_of

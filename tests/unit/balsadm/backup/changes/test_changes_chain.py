@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.backup.changes.chain import (
+from balsad.balsadm.backup.catalog.chain import (
     Base,
     Gap,
     NoChainError,
@@ -14,11 +14,11 @@ from balsad.balsadm.backup.changes.chain import (
     gaps,
     reach,
 )
-from balsad.balsadm.backup.changes.leadership import HEARTBEAT_S, SILENCE_S, TAKEOVER_S, TakeoverTimer
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes.merging import BYTES_MAX, RUN, Merging
-from balsad.balsadm.backup.changes.segment import Moment, Segment
-from balsad.balsadm.backup.changes.store import ChangeStore
-from balsad.balsadm.backup.changes.times import PATIENCE_MS, Reached, SteadyClock, reached_at
+from balsad.balsadm.backup.coordination.leadership import HEARTBEAT_S, SILENCE_S, TAKEOVER_S, TakeoverTimer
+from balsad.balsadm.backup.formats.segment import Moment, Segment
+from balsad.balsadm.backup.formats.times import PATIENCE_MS, Reached, SteadyClock, reached_at
 from balsad.balsadm.base.problem import Problem
 from tests.kit.fakes.shared_target import SharedTarget
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsad.balsadm.backup.changes.gathering import SegmentBuilder, SkippedError
-from balsad.balsadm.backup.changes.segment import (
+from balsad.balsadm.backup.formats.anchor import OVERLAP
+from balsad.balsadm.backup.formats.segment import (
     FORMAT,
     Moment,
     Segment,
@@ -16,7 +17,6 @@ from balsad.balsadm.backup.changes.segment import (
     parse_name,
 )
 from balsad.balsadm.backup.formats.watch_response import Response, parse_response
-from balsad.balsadm.backup.timelines.anchor import OVERLAP
 from balsad.base.wire import uvarint
 from balsad.client.codec import encode
 from balsad.client.messages import Event, KeyValue, ResponseHeader, WatchResponse

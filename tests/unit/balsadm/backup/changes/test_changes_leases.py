@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.balsadm.backup.changes.chain import Base, Chain
-from balsad.balsadm.backup.changes.lease_recovery import LeaseUse, NearestLists, choose_leases, nearest_lists
-from balsad.balsadm.backup.changes.segment import LeaseList, SegmentError, lease_lists
+from balsad.balsadm.backup.catalog.chain import Base, Chain
+from balsad.balsadm.backup.formats.segment import LeaseList, SegmentError, lease_lists
+from balsad.balsadm.backup.verification.lease_recovery import LeaseUse, NearestLists, choose_leases, nearest_lists
 
 SAMPLE = bytes.fromhex("ba0618 0805 1006 18e807 220f 073c 021e f6ffffffffffffffff010a")
 

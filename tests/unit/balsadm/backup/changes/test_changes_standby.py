@@ -5,15 +5,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.backup.catalog.model import Catalog, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import Candidate, ChangeStore
 from balsad.balsadm.backup.changes import standby
 from balsad.balsadm.backup.changes.options import Timings
 from balsad.balsadm.backup.changes.standby import Standby, StandbyDecision
-from balsad.balsadm.backup.changes.store import Candidate, ChangeStore
 from balsad.balsadm.backup.coordination import live_history
 from balsad.balsadm.backup.coordination.live_history import refuse_live_history
-from balsad.balsadm.backup.timelines.anchor import make_anchor
-from balsad.balsadm.backup.timelines.catalog import Catalog, StoredTimeline
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Timeline
+from balsad.balsadm.backup.formats.anchor import make_anchor
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Timeline
 from balsad.balsadm.base.problem import Problem
 from tests.kit.balsadm.model.store import MemoryTarget
 

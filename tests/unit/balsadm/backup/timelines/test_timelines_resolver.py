@@ -11,14 +11,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsad.balsadm.backup.archive import Backup
-from balsad.balsadm.backup.changes.chain import Gap
-from balsad.balsadm.backup.changes.events import BackupCause
-from balsad.balsadm.backup.changes.scheduler import backup_cause
-from balsad.balsadm.backup.changes.segment import Moment, Segment
-from balsad.balsadm.backup.manifest import FileFacts, Manifest, name_of_time
-from balsad.balsadm.backup.retention import Keep, expired_records, expired_segments, kept
-from balsad.balsadm.backup.timelines.catalog import (
+from balsad.balsadm.backup.catalog.archive import Backup
+from balsad.balsadm.backup.catalog.chain import Gap
+from balsad.balsadm.backup.catalog.model import (
     BackupEntry,
     Catalog,
     ClusterHistory,
@@ -26,17 +21,22 @@ from balsad.balsadm.backup.timelines.catalog import (
     StoredTimeline,
     assign_backups,
 )
-from balsad.balsadm.backup.timelines.health import assess
-from balsad.balsadm.backup.timelines.observations import AuthState, Delay, Observation
-from balsad.balsadm.backup.timelines.outcomes import (
+from balsad.balsadm.backup.changes.events import BackupCause
+from balsad.balsadm.backup.changes.scheduler import backup_cause
+from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.formats.observations import AuthState, Delay, Observation
+from balsad.balsadm.backup.formats.segment import Moment, Segment
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.protection.health import assess
+from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     Refusal,
     Request,
     RestorePoint,
 )
-from balsad.balsadm.backup.timelines.ranges import restorable_ranges, restorable_times
-from balsad.balsadm.backup.timelines.resolver import resolve
-from balsad.balsadm.backup.timelines.timeline import ClusterIdentity, Reason, Timeline
+from balsad.balsadm.backup.restore_points.ranges import restorable_ranges, restorable_times
+from balsad.balsadm.backup.restore_points.resolver import resolve
+from balsad.balsadm.backup.restore_points.retention import Keep, expired_records, expired_segments, kept
 from balsad.balsadm.base.problem import REFUSED, Problem
 
 EPOCH_S = 1_766_000_000

@@ -1,0 +1,59 @@
+"""A cluster has left its timeline: was it restored to an earlier state, or did it lose its data?
+
+A restored cluster still has the oldest changes that the target holds. An emptied one has others, or none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.catalog.segment_store import UNREADABLE, ChangeStore
+from balsad.balsadm.backup.formats.anchor import Anchor, Break, check_events, digest_revisions, make_anchor
+from balsad.balsadm.backup.formats.timeline import DIVERGED, Reason
+from balsad.balsadm.backup.targets import Target
+
+_TIMELINES_COMPARED: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class NewHistory:
+    revision: int
+    is_compacted: bool
+    read_digests: Callable[[int, int], Mapping[int, str]]
+    """The digests of a range of its revisions."""
+
+
+def classify_break(
+    why: Break, new: NewHistory, history: ClusterHistory, target: Target, identities: Sequence[Any]
+) -> Break:
+    """`why`, or a reset. Raises Problem."""
+    if why.reason not in DIVERGED or why.fork_revision or history.current is None:
+        return why
+    timelines = () if new.is_compacted else history.timelines[-_TIMELINES_COMPARED:]
+    anchors = [anchor for stored in timelines if (anchor := _oldest_anchor(target, stored, identities))]
+    if anchors:
+        is_emptied = not any(_contains(new, anchor) for anchor in anchors)
+    else:
+        # Nothing can be compared. Few restores discard most of a history, so the user is asked to choose then.
+        is_emptied = 2 * new.revision < history.current.reached
+    return Break(Reason.RESET) if is_emptied else why
+
+
+def _contains(new: NewHistory, anchor: Anchor) -> bool:
+    if new.revision < anchor.revision:
+        return False
+    return check_events(anchor, new.read_digests(anchor.first, anchor.revision), 0) is None
+
+
+def _oldest_anchor(target: Target, stored: StoredTimeline, identities: Sequence[Any]) -> Anchor | None:
+    anchors = [stored.start_anchor, *(backup.manifest.anchor for backup in stored.backups if backup.is_usable)]
+    for segment in stored.usable_segments[:1]:
+        with suppress(*UNREADABLE):
+            data = ChangeStore(target, stored.timeline.directory, identities).read(segment)
+            anchors.append(make_anchor(segment.first, digest_revisions([data], segment.first, segment.first)))
+    with_events = [anchor for anchor in anchors if anchor is not None and anchor.first <= anchor.revision]
+    return min(with_events, key=lambda anchor: anchor.revision, default=None)

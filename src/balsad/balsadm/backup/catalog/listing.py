@@ -1,0 +1,199 @@
+"""Lists a target at the cost of what is needed. A bucket that refuses deletes gains tens of thousands of files a day.
+
+One listing goes through the target in the order of names. Whenever a page ends among files that pile up, the next
+request starts further on:
+
+    cache/segments/DIRECTORY/   after the newest summary
+    changes/DIRECTORY/          at the first segment that the reader needs, or at the end of the summary
+    changes/DIRECTORY/marks/    at the mark of the last segment
+    timelines/ID/seen-          at the time of the oldest full backup that the reader needs
+    claims, pulses, records     after the newest ones
+
+A summary, `cache/segments/DIRECTORY/NEXT.json`, stands in for the segments that begin before the revision NEXT, which
+is written in descending order. It has one `[first, last, time_ms]` for each hour of consecutive segments. An archiver
+writes it only where it cannot merge them. It may be deleted at any time. All functions raise Problem.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from itertools import takewhile
+from typing import Final
+
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.formats.checksummed import decode_checksummed, encode_checksummed
+from balsad.balsadm.backup.formats.damage import DAMAGE
+from balsad.balsadm.backup.formats.manifest import Manifest
+from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
+from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target, descending, list_after, list_pages, of_descending
+
+SUMMARIES: Final = "cache/segments/"
+_FORMAT: Final = 1
+_UNSUMMARIZED_MAX: Final = 500
+_REAL_SEGMENTS: Final = 2
+"""The newest segments are left out of a summary, because they are read."""
+_HOUR_MS: Final = 3_600_000
+_MARGIN_SEGMENTS: Final = 100
+_WIDENING: Final = 64
+_END: Final = "~"
+"""It sorts after every name that balsadm writes."""
+_SEGMENT: Final = re.compile(r"changes/([^/]+)/\d{19}-[^/]+")
+_MARK: Final = re.compile(r"changes/([^/]+)/marks/\d+")
+_OBSERVATION: Final = re.compile(r"(timelines/([^/]+)/seen-)[^/]+")
+_NEWEST_FIRST: Final = re.compile(r"(cache/segments/[^/]+/|changes/[^/]+/pulses/|guard/hosts/[^/]+/[^/]+/|claims/).+")
+"""Only the first names below these prefixes are needed. Of claims, none is."""
+
+
+def list_needed(archive: Archive) -> list[Item]:
+    """The files that the archive's scope needs, and possibly more."""
+    if archive.scope.is_exhaustive:
+        return archive.list_all()
+    listing = _Listing(archive)
+    items = listing.run()
+    archive.items, archive.skipped = items, frozenset(listing.starts)
+    archive.metadata.refresh(items)
+    archive.damage.refresh(items)
+    return items
+
+
+class _Listing:
+    def __init__(self, archive: Archive) -> None:
+        self.starts: dict[str, int] = {}
+        """By directory: the revision at which the listing of segments was resumed."""
+        self._archive, self._scope = archive, archive.scope
+        self._items: list[Item] = []
+        self._manifests: list[Manifest] | None = None
+        self._floors: dict[str, int] = {}
+        """By directory: a revision whose segment is needed, but may begin before the start."""
+        window_s = self._scope.window_s
+        self._horizon_ms = 0 if window_s is None else int((time.time() - window_s) * 1000)
+
+    def run(self) -> list[Item]:
+        after: str | None = ""
+        while after is not None:
+            after = self._list_from(after)
+        for directory, floor in self._floors.items():
+            self._reach_back(directory, floor)
+        return sorted(self._items, key=lambda item: item.name)
+
+    def _list_from(self, after: str) -> str | None:
+        """Returns where to resume; None at the end."""
+        for page in list_pages(self._archive.target, after=after):
+            self._items += page
+            names = [item.name for item in page]
+            if len(page) == PAGE_ITEMS and names == sorted(names) and (position := self._skip(names[-1])) > names[-1]:
+                return position
+        return None
+
+    def _skip(self, name: str) -> str:
+        if match := _NEWEST_FIRST.fullmatch(name):
+            return match[1] + _END
+        if match := _SEGMENT.fullmatch(name):
+            return self._skip_segments(match[1])
+        if match := _MARK.fullmatch(name):
+            last = max((segment.first - 1 for segment in self._segments(match[1])), default=0)
+            return f"{FOLDER}{match[1]}/marks/{last:019}"
+        if (match := _OBSERVATION.fullmatch(name)) and self._horizon_ms:
+            own = (manifest for manifest in self._bases() if manifest.timeline and manifest.timeline.id == match[2])
+            if (base := self._oldest_needed(own)) is not None:
+                return f"{match[1]}{base.time_ms}"
+        return ""
+
+    def _skip_segments(self, directory: str) -> str:
+        prefix, listed = f"{FOLDER}{directory}/", self._segments(directory)
+        if directory in self.starts or not listed:
+            return ""
+        base = self._oldest_needed(own for own in self._bases() if _directory_of(own) == directory)
+        floor, last = base.revision if base else 0, listed[-1]
+        summary, start = self._summary(directory) if self._scope.accepts_summary else ([], 0)
+        if start > last.first and summary[0].first <= max(floor + 1, last.first) and start > floor:
+            early = [segment for segment in listed if segment.first < summary[0].first]
+            self._replace_segments(directory, [own for own in (*early, *summary) if own.last >= floor])
+        elif base is None and last.time_ms < self._horizon_ms:
+            self.starts[directory] = last.first
+            return prefix + _END  # Nothing can be restored from these.
+        else:
+            start = floor - _MARGIN_SEGMENTS * (last.last - listed[0].first + 1) // len(listed)
+            if start <= max(segment.last for segment in listed):
+                return ""
+            self._replace_segments(directory, [])
+            self._floors[directory] = floor
+        self.starts[directory] = start
+        return f"{prefix}{start:019}"
+
+    def _reach_back(self, directory: str, floor: int) -> None:
+        """A name shows where a segment begins, so one with very many revisions may have been skipped."""
+        prefix, end = f"{FOLDER}{directory}/", self.starts[directory]
+        while end > 0 and all(segment.first > floor + 1 for segment in self._segments(directory)):
+            start = max(0, floor - _WIDENING * (floor - end + 1))
+            for item in list_after(self._archive.target, prefix, f"{prefix}{start:019}"):
+                if item.name >= f"{prefix}{end:019}":
+                    break
+                self._items.append(item)
+            end = start
+
+    def _bases(self) -> list[Manifest]:
+        """The usable full backups. Their names sort before everything that is skipped."""
+        if self._manifests is None:
+            self._archive.metadata.refresh(self._items, is_partial=True)
+            self._archive.damage.refresh(self._archive.target.list(DAMAGE))
+            self._manifests = [own.manifest for own in self._archive.read_backups(self._items) if own.is_usable]
+        return self._manifests
+
+    def _oldest_needed(self, manifests: Iterable[Manifest]) -> Manifest | None:
+        ordered = sorted(manifests, key=lambda manifest: manifest.revision)
+        before = [manifest for manifest in ordered if manifest.time_ms <= self._horizon_ms]
+        return next(iter(before[-1:] or ordered), None)
+
+    def _segments(self, directory: str) -> list[Segment]:
+        prefix = f"{FOLDER}{directory}/"
+        own = (item for item in self._items if item.name.startswith(prefix))
+        return list(filter(None, (parse_name(item.name.removeprefix(prefix), item.size) for item in own)))
+
+    def _replace_segments(self, directory: str, segments: Sequence[Segment]) -> None:
+        prefix = f"{FOLDER}{directory}/"
+        self._items = [item for item in self._items if not item.name.startswith(prefix)]
+        self._items += [Item(prefix + segment.name, segment.size) for segment in segments]
+
+    def _summary(self, directory: str) -> tuple[list[Segment], int]:
+        """What the newest summary covers, and the revision from which segments must be listed; 0 without one."""
+        if name := _newest_summary(self._items, directory):
+            with suppress(ValueError, KeyError, TypeError):
+                rows = decode_checksummed(self._archive.target.get(name) or b"", _FORMAT)["segments"]
+                return [Segment(*row) for row in rows], _next_revision(name) if rows else 0
+        return [], 0
+
+
+def _directory_of(manifest: Manifest) -> str:
+    return manifest.timeline.directory if manifest.timeline else manifest.cluster_id
+
+
+def _newest_summary(items: Iterable[Item], directory: str) -> str:
+    pattern = re.compile(re.escape(f"{SUMMARIES}{directory}/") + r"\d{19}\.json")
+    return min((item.name for item in items if pattern.fullmatch(item.name)), default="")
+
+
+def _next_revision(summary: str) -> int:
+    return of_descending(summary.rpartition("/")[2].removesuffix(".json"))
+
+
+def lacks_summary(archive: Archive, directory: str, segments: Sequence[Segment]) -> bool:
+    """Whether so many segments follow the newest summary that a reader needs more than one request for them."""
+    name = _newest_summary(archive.items, directory)
+    start = _next_revision(name) if name else 0
+    return sum(segment.first >= start for segment in segments) > _UNSUMMARIZED_MAX
+
+
+def save_summary(target: Target, directory: str, segments: Sequence[Segment]) -> None:
+    """`segments` are in order, and may come from an earlier summary."""
+    start = segments[-_REAL_SEGMENTS].first
+    rows: list[list[int]] = []
+    for segment in takewhile(lambda segment: segment.first < start, segments):
+        if rows and segment.first <= rows[-1][1] + 1 and segment.time_ms // _HOUR_MS == rows[-1][2] // _HOUR_MS:
+            rows[-1][1:] = max(rows[-1][1:], [segment.last, segment.time_ms])
+        else:
+            rows.append([segment.first, segment.last, segment.time_ms])
+    target.put_new(f"{SUMMARIES}{directory}/{descending(start)}.json", encode_checksummed({"segments": rows}, _FORMAT))

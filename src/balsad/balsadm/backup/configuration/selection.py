@@ -1,0 +1,158 @@
+"""The timelines of the cluster that a command selects, in one target or in all."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from balsad.balsadm.backup.catalog.archive import LATEST, Archive, Backup, Scope
+from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory
+from balsad.balsadm.backup.catalog.store import load_catalog
+from balsad.balsadm.backup.configuration.settings import BackupSettings
+from balsad.balsadm.backup.coordination.live_history import is_elsewhere
+from balsad.balsadm.backup.formats.damage import DAMAGE
+from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
+from balsad.balsadm.backup.restore_points.recency import is_behind
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.redaction import redact
+
+
+def select_history(settings: BackupSettings, catalog: Catalog) -> ClusterHistory:
+    """The cluster is contacted only if the cluster file does not settle the question. Raises Problem."""
+    connection = settings.session.connection
+    cluster = ClusterIdentity(connection.name, settings.session.recorded_id, addresses_of(connection.endpoints))
+    clusters = catalog.clusters()
+    if cluster.name:
+        in_use = set(settings.session.cluster_file.clusters)
+        is_settled = bool(cluster.cluster_id) or all(stored.names & in_use for stored in catalog.timelines)
+    else:
+        in_use, is_settled = set(), len(clusters) <= 1
+    # A timeline number is unique in the target, so it identifies a cluster that has no name in the cluster file.
+    for history in clusters:
+        is_owner = any(settings.timeline in (own.label, own.timeline.id) for own in history.timelines)
+        if is_owner and history.name not in in_use:
+            return history
+    if not is_settled:
+        cluster = _as_reported(settings, cluster)
+    history = catalog.select(cluster)
+    return catalog.with_former_names(history, cluster, in_use) if cluster.name else history
+
+
+def _as_reported(settings: BackupSettings, cluster: ClusterIdentity) -> ClusterIdentity:
+    """Add the ID and the client URLs that the cluster reports, if it responds."""
+    session = settings.session
+    try:
+        listed = session.call(session.client.cluster.members(linearizable=False, timeout=session.timeout_s))
+    except Problem:
+        return cluster
+    urls = [*session.connection.endpoints, *(url for member in listed.members for url in member.clientURLs)]
+    return replace(cluster, cluster_id=f"{listed.header.cluster_id:x}", addresses=addresses_of(urls))
+
+
+def load_history(settings: BackupSettings, archive: Archive) -> ClusterHistory:
+    """Raises Problem."""
+    return select_history(settings, load_catalog(archive))
+
+
+def find_backup(settings: BackupSettings, archive: Archive, name: str) -> tuple[ClusterHistory, Backup]:
+    """A full backup by its name or a prefix of it, of any cluster; `latest` is the selected cluster's newest one.
+
+    The backup may have failed verification. Raises Problem.
+    """
+    catalog, name = load_catalog(archive), name.removeprefix("backup:")
+    if name not in ("", LATEST):
+        backup = archive.find(name)
+        for history in catalog.clusters():
+            if (owner := history.timeline_of(backup.name)) is not None:
+                if settings.timeline not in ("", owner.label, owner.timeline.id):
+                    raise Problem("backup-not-in-timeline", code=USAGE, name=backup.name, timeline=settings.timeline)
+                return history, backup
+    else:
+        history = select_history(settings, catalog)
+        label = settings.timeline
+        if backups := history.find(label).backups if label else history.backups:
+            return history, backups[0]
+        if archive.damaged:
+            raise Problem("manifest-altered", name=archive.damaged[0], url=archive.target.url)
+    raise Problem("no-such-backup", code=USAGE, name=name or LATEST, url=archive.target.url)
+
+
+def is_of_other_cluster(settings: BackupSettings, history: ClusterHistory) -> bool:
+    """Whether the newest backups under the cluster's name have another cluster ID and other hosts."""
+    session = settings.session
+    members = (member for record in session.recorded[-1:] for member in record.members)
+    urls = [*session.connection.endpoints, *(url for member in members for url in member.client_urls)]
+    cluster = ClusterIdentity(session.connection.name, session.recorded_id, addresses_of(urls))
+    return history.current is not None and is_elsewhere(history.current, cluster)
+
+
+# ---- all targets
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class TargetHistory:
+    """What one target has of the cluster."""
+
+    settings: BackupSettings
+    archive: Archive
+    history: ClusterHistory
+    named: Backup | None = None
+    """The backup that the command names."""
+
+    @property
+    def url(self) -> str:
+        return redact(self.settings.text("target") or self.archive.target.url)
+
+    def is_behind(self, other: TargetHistory) -> bool:
+        if self.history.timelines and other.history.timelines:
+            is_foreign = is_of_other_cluster(self.settings, self.history)
+            if is_foreign != is_of_other_cluster(other.settings, other.history):
+                return is_foreign
+        return is_behind(self.history, other.history)
+
+
+@dataclass(frozen=True, slots=True)
+class Targets:
+    """The targets of a command, in the order of the cluster file."""
+
+    readable: list[TargetHistory]
+    """At least one."""
+    problems: dict[str, Problem]
+    """By URL: why the others cannot be read, or that they lack the named backup."""
+
+
+def load_targets(
+    settings: BackupSettings, name: str = LATEST, *, scope: Scope | None = None, patient: bool = True
+) -> Targets:
+    """Read the catalog of each target. Raises Problem if none can be read, or none has the backup `name`.
+
+    Without `scope`, each is read as its `recent_archive`.
+    """
+    each = settings.each_target()
+    readable, problems = [], {}
+    for own in each:
+        try:
+            if patient and len(each) > 1:
+                require_response(own)
+            archive = Archive(own.target(patient=patient), scope) if scope else own.recent_archive(patient=patient)
+            if name in ("", LATEST):
+                readable.append(TargetHistory(own, archive, load_history(own, archive)))
+            else:
+                readable.append(TargetHistory(own, archive, *find_backup(own, archive, name)))
+        except Problem as problem:
+            if problem.id == "several-backups":
+                raise
+            problems[redact(own.text("target"))] = problem
+    if not readable:
+        raise min(problems.values(), key=lambda problem: problem.id == "no-such-backup")
+    return Targets(readable, problems)
+
+
+def require_response(settings: BackupSettings) -> None:
+    """Make one small request with a short time limit, before patient ones. Raises Problem."""
+    settings.target(patient=False).list(DAMAGE)
+
+
+def newest_target(targets: Sequence[TargetHistory]) -> TargetHistory:
+    """The first one that is not behind another."""
+    return min(targets, key=lambda target: any(target.is_behind(other) for other in targets if other is not target))

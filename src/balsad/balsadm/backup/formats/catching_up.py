@@ -1,0 +1,74 @@
+"""Reads the rows of a snapshot as the events of a watch.
+
+A watch from an old revision makes etcd scan all later revisions again for each batch: 200,000 revisions cost a member
+40 s of CPU. A snapshot delivers the same rows in one pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from itertools import takewhile
+from typing import Final
+
+from balsad.balsadm.backup.formats.anchor import digest_revisions
+from balsad.base.wire import uvarint
+from balsad.server.lease.lessor import decode_lease, lease_key
+from balsad.server.storage import schema
+from balsad.server.storage.bolt import View
+
+_BYTES_AT_ONCE: Final = 4 << 20
+_END: Final = b"\xff" * 18
+PUT_BYTES: Final = 17
+"""The length of a put's row name; that of a delete is one byte longer."""
+
+
+def events_after(view: View, revision: int) -> Iterator[bytes]:
+    """The encoded events after a revision, in batches of whole revisions."""
+    parts: list[bytes] = []
+    size, last = 0, b""
+    for name, value in rows_after(view, revision):
+        if size >= _BYTES_AT_ONCE and name[:8] != last:
+            yield b"".join(parts)
+            parts, size = [], 0
+        last = name[:8]
+        parts.append(_event(name, value))
+        size += len(parts[-1])
+    if parts:
+        yield b"".join(parts)
+
+
+def snapshot_digests(view: View, first: int, last: int) -> dict[int, str]:
+    """The digests of the revisions `first` to `last`, as far as the snapshot contains them."""
+    if schema.KEY not in view.buckets:
+        return {}
+    rows = takewhile(lambda row: int.from_bytes(row[0][:8], "big") <= last, rows_after(view, first - 1))
+    # A restore with a revision bump adds a row without a value.
+    return digest_revisions((_event(name, value) for name, value in rows if value), first, last)
+
+
+def lease_ttls_of(view: View, leases: Iterable[int]) -> dict[int, int]:
+    """The granted TTLs of those leases that still exist in a snapshot."""
+    rows = (view.get(schema.LEASE, lease_key(lease)) for lease in leases if schema.LEASE in view.buckets)
+    return {lease: ttl_s for lease, ttl_s, _ in map(decode_lease, filter(None, rows))}
+
+
+def rows_after(view: View, revision: int) -> Iterator[tuple[bytes, bytes]]:
+    """The rows of the bucket `key` after a revision, read a few leaves at a time."""
+    start: bytes | None = schema.encode_revision(revision + 1, 0)
+    while start is not None:
+        stretches, start = view.stretches_between(schema.KEY, start, _END, _BYTES_AT_ONCE)
+        for data, at, key_sizes, value_sizes in stretches:
+            for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
+                value = at + key_size
+                yield data[at:value], data[value : value + value_size]
+                at = value + value_size
+
+
+def _event(name: bytes, value: bytes) -> bytes:
+    """A row as an element of a response's `events`. A delete has only its key and its revision."""
+    if len(name) == PUT_BYTES:
+        event = b"\x12" + uvarint(len(value)) + value
+    else:
+        value += b"\x18" + uvarint(int.from_bytes(name[:8], "big"))
+        event = b"\x08\x01\x12" + uvarint(len(value)) + value
+    return b"\x5a" + uvarint(len(event)) + event

@@ -1,0 +1,141 @@
+"""The resolver's rules for revisions: which timeline and files hold one, and what is lost if none do."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.backup.catalog.chain import (
+    Chain,
+    NoChainError,
+    chain_to,
+    reach,
+)
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.formats.timeline import Reason
+from balsad.balsadm.backup.restore_points.outcomes import (
+    Refusal,
+    RestorePoint,
+)
+from balsad.balsadm.base.problem import Problem
+
+_REVISION_BUMP: Final = 500_000_000
+"""`balsadm restore` raises the revision by at least this much, so the numbers before such a jump are not reused."""
+
+
+def furthest(stored: StoredTimeline) -> RestorePoint | None:
+    """The highest revision of a timeline that can be restored, whether or not newer data was lost."""
+    chain = reach(stored.bases, stored.usable_segments)
+    if chain is None:
+        return None
+    return RestorePoint(stored, chain, chain.segments[-1].time_ms if chain.segments else chain.base.time_ms)
+
+
+def last_stored(timelines: Sequence[StoredTimeline]) -> RestorePoint | None:
+    """The furthest point of the last of these timelines that has any."""
+    return next(filter(None, map(furthest, reversed(timelines))), None)
+
+
+def timeline_of_revision(history: ClusterHistory, revision: int) -> StoredTimeline:
+    """The current timeline, or an earlier one as long as the revision number is unambiguous."""
+    is_unambiguous = True
+    for stored in reversed(history.timelines):
+        timeline = stored.timeline
+        is_restorable = can_restore(stored, revision)
+        if is_unambiguous and is_restorable and _may_be_replaced(stored, revision):
+            fields = {"revision": revision, "timeline": stored.label, "first": timeline.start_revision}
+            raise Refusal("revision-before-timeline", at_revision(stored, revision), **fields)
+        if is_unambiguous and (is_restorable or 0 < timeline.start_revision <= revision <= stored.reached):
+            return stored
+        if is_restorable:
+            current = history.timelines[-1].label
+            other = at_revision(stored, revision)
+            raise Refusal(
+                "revision-in-other-timeline", other, revision=revision, timeline=stored.label, current=current
+            )
+        start = timeline.start_revision or min((base.revision for base in stored.bases), default=0)
+        if (timeline.has_diverged or timeline.reason == Reason.LEGACY) and start - revision < _REVISION_BUMP:
+            is_unambiguous = False
+    return history.timelines[-1]
+
+
+def _may_be_replaced(stored: StoredTimeline, revision: int) -> bool:
+    """Whether the cluster may have had other data under a revision that came with the database of a new timeline."""
+    timeline = stored.timeline
+    return timeline.has_diverged and timeline.fork_revision < revision < timeline.start_revision
+
+
+def can_restore(stored: StoredTimeline, revision: int) -> bool:
+    try:
+        chain_to(stored.bases, stored.usable_segments, revision)
+    except NoChainError:
+        return False
+    return True
+
+
+def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
+    segments = stored.usable_segments
+    try:
+        return RestorePoint(stored, chain_to(stored.bases, segments, revision))
+    except NoChainError as error:
+        before = [base for base in stored.bases if base.revision <= revision]
+        nearest = reach(before, segments, revision)
+        # Between two full backups, revisions that no archiver stored are not a loss.
+        was_stored = stored.listed_segments and stored.listed_segments[0].first <= revision <= stored.segments_end
+        is_newer = nearest is not None and len(before) == len(stored.bases) and revision <= stored.reached
+        if nearest is not None and (was_stored or is_newer):
+            raise loss_refusal(stored, RestorePoint(stored, nearest), revision) from error
+        if not stored.bases or not stored.timeline.start_revision <= revision <= stored.reached:
+            raise Problem("no-chain", revision=revision, advice="") from error
+        alternative = RestorePoint(stored, nearest) if nearest else named_point(stored, stored.bases[-1].name)
+        raise Refusal("no-chain", alternative, revision=revision) from error
+
+
+def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Refusal:
+    """The refusal for stored revisions after `point` that cannot be used, with the most specific cause."""
+    first = point.revision + 1
+    fields = {"timeline": stored.label, "first": first, "last": wanted, "count": wanted - point.revision}
+    if stored.is_directory_shared:
+        return Refusal("loss-shared-directory", point, cluster_id=stored.timeline.cluster_id, **fields)
+    for name, gap in stored.distrusted.items():
+        if gap.first <= first <= gap.last:
+            return Refusal("loss-changes-differ", point, name=name, **fields)
+    if stored.segments_end < first:
+        for backup in stored.backups:
+            if not backup.is_usable and backup.manifest.revision >= first:
+                return Refusal("loss-backup-unusable", point, name=backup.name, **fields)
+        for entry in stored.lost_backups:
+            if entry.revision >= first:
+                return Refusal("loss-manifest", point, name=entry.name, **fields)
+    return Refusal("loss-segment", point, **fields)
+
+
+def check_directory(history: ClusterHistory, point: RestorePoint) -> None:
+    """Raises Refusal if the files that record the end of a point's timeline are missing."""
+    stored, base = point.stored, point.chain.base
+    if stored.lacks_changes_after(base) and not stored.segments:
+        raise Refusal("loss-all-segments", point, timeline=stored.label, name=base.name, url=history.url)
+    if stored.lacks_changes_after(base) or stored.is_partial_copy:
+        raise Refusal("target-incomplete", point, timeline=stored.label, revision=point.revision, url=history.url)
+
+
+def restored_point(history: ClusterHistory, stored: StoredTimeline) -> RestorePoint | None:
+    """The point from which `balsadm restore` started a timeline, if that is still stored."""
+    timeline = stored.timeline
+    source = history.timeline_of(timeline.restored_backup)
+    if source is None or not can_restore(source, timeline.restored_revision):
+        return None
+    if all(base.name != timeline.restored_backup for base in source.bases):
+        return None
+    return named_point(source, timeline.restored_backup, timeline.restored_revision)
+
+
+def named_point(stored: StoredTimeline, name: str, revision: int = 0) -> RestorePoint:
+    """Exactly this backup, even if it failed verification; or a revision of its timeline, with this backup's users."""
+    base = stored.base_of(next(backup for backup in stored.backups if backup.name == name))
+    if not revision or revision == base.revision:
+        return RestorePoint(stored, Chain(base, (), base.revision), base.time_ms)
+    if base.compacted <= revision < base.revision:
+        return RestorePoint(stored, Chain(base, (), revision))
+    return RestorePoint(stored, replace(at_revision(stored, revision).chain, users_from=base))

@@ -1,0 +1,77 @@
+"""The revisions and times that the resolver delivers, as far as a listing of the target shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from balsad.balsadm.backup.catalog.chain import (
+    NO_LIMIT,
+    Span,
+    longest_chains,
+    spans,
+)
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS, Reached
+from balsad.balsadm.backup.restore_points.by_time import ambiguous_times, last_seen_ms
+from balsad.balsadm.backup.restore_points.users import (
+    users_periods,
+)
+
+
+def restorable_ranges(stored: StoredTimeline) -> list[Span]:
+    """The revisions of a timeline that `resolve` accepts, oldest first."""
+    with_users = [period.span for period in users_periods(stored) if period.bases]
+    ranges: list[Span] = []
+    for span in _overlaps(spans(stored.bases, stored.usable_segments), with_users):
+        if ranges and span.first <= ranges[-1].last + 1:
+            ranges[-1] = replace(ranges[-1], last=span.last, last_ms=span.last_ms)
+        else:
+            ranges.append(span)
+    return ranges
+
+
+def restorable_times(history: ClusterHistory, stored: StoredTimeline) -> list[Span]:
+    """The periods of a timeline in which `resolve` accepts any time, oldest first. A lone backup has no duration."""
+    with_users = [period.span for period in users_periods(stored) if period.bases]
+    periods: list[Span] = []
+    for span in _overlaps(_times_of_keys(history, stored), with_users):
+        if periods and span.first_ms <= periods[-1].last_ms + TIME_TOLERANCE_MS:
+            periods[-1] = replace(periods[-1], last=span.last, last_ms=max(span.last_ms, periods[-1].last_ms))
+        elif span.first_ms <= span.last_ms:
+            periods.append(span)
+    for first_ms, last_ms in _excluded_times(history, stored):
+        periods = [part for period in periods for part in _without(period, first_ms, last_ms)]
+    return periods
+
+
+def _overlaps(ranges: Iterable[Span], others: Sequence[Span]) -> Iterator[Span]:
+    for span in ranges:
+        for other in others:
+            first, last = max(span.first, other.first), min(span.last, other.last)
+            if first <= last:
+                yield Span(first, last, max(span.first_ms, other.first_ms), min(span.last_ms, other.last_ms))
+
+
+def _times_of_keys(history: ClusterHistory, stored: StoredTimeline) -> Iterator[Span]:
+    for chain in longest_chains(stored.bases, stored.usable_segments):
+        base = chain.base
+        whole = [segment for segment in chain.segments if segment.last <= chain.revision]
+        end = Reached(whole[-1].last, whole[-1].time_ms) if whole else Reached(base.revision, base.time_ms)
+        yield Span(base.revision, end.revision, base.time_ms, max(end.time_ms, last_seen_ms(history, stored, end)))
+
+
+def _excluded_times(history: ClusterHistory, stored: StoredTimeline) -> Iterator[tuple[int, int]]:
+    for delay in stored.delays:
+        yield delay.since_ms, delay.time_ms
+    for step in ambiguous_times(history.timelines):
+        yield step.first_ms - 1, step.last_ms + 1
+    for later in history.timelines[history.timelines.index(stored) + 1 :]:
+        yield later.timeline.started_ms - 1, NO_LIMIT
+
+
+def _without(period: Span, after_ms: int, before_ms: int) -> Iterator[Span]:
+    if period.first_ms <= after_ms:
+        yield replace(period, last_ms=min(period.last_ms, after_ms))
+    if before_ms <= period.last_ms:
+        yield replace(period, first_ms=max(period.first_ms, before_ms))

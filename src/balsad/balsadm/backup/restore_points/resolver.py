@@ -1,0 +1,165 @@
+"""The resolver: from `latest`, a time, a revision or a backup name to an exact point or a refusal.
+
+Every command, retention and the web UI decide here, so they cannot disagree. The functions perform no I/O; the times
+inside a segment are read through a function that the caller supplies.
+
+There is no third outcome. Without evidence that a point is the requested one, the result is a `Refusal` with the
+nearest point, which the user can then name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
+from balsad.balsadm.backup.formats.anchor import FIRST_REVISION
+from balsad.balsadm.backup.formats.segment import Moment, Segment
+from balsad.balsadm.backup.restore_points.by_revision import (
+    at_revision,
+    check_directory,
+    furthest,
+    last_stored,
+    loss_refusal,
+    named_point,
+    restored_point,
+    timeline_of_revision,
+)
+from balsad.balsadm.backup.restore_points.by_time import ReadMoments, at_time
+from balsad.balsadm.backup.restore_points.outcomes import (
+    EmptiedClusterError,
+    Evidence,
+    ExactPoint,
+    Refusal,
+    Request,
+    RestorePoint,
+    UnknownUsersError,
+)
+from balsad.balsadm.backup.restore_points.users import (
+    check_users_unchanged,
+    with_last_users,
+    with_users_of_revision,
+)
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+
+
+def _no_moments(_stored: StoredTimeline, _segment: Segment) -> Sequence[Moment]:
+    raise AssertionError("a request for a time needs read_moments")
+
+
+def resolve(history: ClusterHistory, request: Request, read_moments: ReadMoments = _no_moments) -> ExactPoint:
+    """Raises Refusal, or another Problem if the request names something that was never stored."""
+    selected = _selected_timeline(history, request)
+    if request.time_ms is not None:
+        return at_time(history, selected, request, read_moments)
+    if request.backup or request.revision:
+        return _named(selected or timeline_of_revision(history, request.revision), request).proved_by(Evidence.NAMED)
+    point = _end(history, selected, request) if selected else _latest(history, request)
+    return point.proved_by(Evidence.END)
+
+
+def _selected_timeline(history: ClusterHistory, request: Request) -> StoredTimeline | None:
+    if not history.timelines:
+        if history.unassigned_manifests:
+            raise Problem("manifest-altered", name=history.unassigned_manifests[-1], url=history.url)
+        if history.unnamed_backup:
+            raise Problem("only-unnamed-backup", code=REFUSED, cluster=history.name, name=history.unnamed_backup)
+        raise Problem("no-such-backup", code=USAGE, name=request.backup or "latest", url=history.url)
+    selected = history.find(request.timeline) if request.timeline else None
+    if request.backup:
+        owner = history.timeline_of(request.backup)
+        if owner is None or (selected is not None and selected is not owner):
+            raise Problem("backup-not-in-timeline", code=USAGE, name=request.backup, timeline=request.timeline or "-")
+        selected = owner
+    return selected
+
+
+def _named(stored: StoredTimeline, request: Request) -> RestorePoint:
+    if not request.backup:
+        point = at_revision(stored, request.revision)
+        return with_users_of_revision(point) if request.needs_users else point
+    point = named_point(stored, request.backup, request.revision)
+    if not request.needs_users:
+        return replace(point, chain=replace(point.chain, users_from=None))
+    if request.revision:
+        with suppress(UnknownUsersError):  # By naming the backup, the user has accepted its users.
+            return with_users_of_revision(point)
+    return point
+
+
+def latest_timeline(history: ClusterHistory) -> StoredTimeline:
+    """The timeline whose end is `latest`. The history must have one."""
+    with_data = [stored for stored in history.timelines if _has_own_state(history, stored)]
+    return (with_data or history.timelines)[-1]
+
+
+def _latest(history: ClusterHistory, request: Request) -> RestorePoint:
+    selected = latest_timeline(history)
+    point = _end(history, selected, request)
+    if newer := [number for number in history.damaged_records if number > selected.timeline.sequence]:
+        raise Refusal("timeline-record-damaged", point, timeline=newer[-1], url=history.url)
+    for lost in _lost_histories(history, selected):
+        if point.revision < lost.revision or _has_few_keys(selected, lost.stored):
+            fields = {"timeline": selected.label, "previous": lost.stored.label, "previous_revision": lost.revision}
+            raise EmptiedClusterError("timeline-reset", lost, revision=point.revision, **fields)
+    return point
+
+
+def _has_own_state(history: ClusterHistory, stored: StoredTimeline) -> bool:
+    """False for the empty cluster of members that lost their data, and for a recovery of only what is stored."""
+    timeline = stored.timeline
+    if timeline.is_recovered and not (stored.backups or stored.entries or stored.segments_end):
+        parents = (other for other in history.timelines if other.timeline.id == timeline.parent)
+        return not any(0 < timeline.restored_revision <= parent.reached for parent in parents)
+    return stored.reached >= FIRST_REVISION
+
+
+def _lost_histories(history: ClusterHistory, selected: StoredTimeline) -> list[RestorePoint]:
+    """The ends of the histories that the cluster has lost since it was last restored, the longest first."""
+    ends = []
+    for position in range(history.timelines.index(selected), 0, -1):
+        timeline = history.timelines[position].timeline
+        if timeline.is_emptied:
+            ends.append(last_stored(history.timelines[:position]))
+        elif timeline.has_diverged:
+            break
+    return sorted(filter(None, ends), key=lambda point: -point.revision)
+
+
+def _has_few_keys(stored: StoredTimeline, earlier: StoredTimeline) -> bool:
+    """A few keys that change often take an emptied cluster past its old revision."""
+    keys, earlier_keys = stored.backups[0].manifest.keys, earlier.backups[0].manifest.keys
+    return keys is not None and earlier_keys is not None and 2 * keys < earlier_keys
+
+
+def _end(history: ClusterHistory, stored: StoredTimeline, request: Request) -> RestorePoint:
+    """The end of a timeline, if nothing that was stored in it would be lost."""
+    point = furthest(stored)
+    if point is None:
+        return _end_without_backup(history, stored, request)
+    if point.revision < stored.reached:
+        raise loss_refusal(stored, point, stored.reached)
+    check_directory(history, point)
+    base = point.chain.base
+    if newer := [name for name in history.unassigned_manifests if name > base.name]:
+        raise Refusal("newer-manifest-damaged", point, name=newer[-1], url=history.url)
+    if name := stored.backup_after_changes(point.chain):
+        fields = {"name": name, "timeline": stored.label, "last": point.revision}
+        raise Refusal("backup-of-other-history", named_point(stored, base.name), **fields)
+    return with_last_users(point) if request.needs_users else point
+
+
+def _end_without_backup(history: ClusterHistory, stored: StoredTimeline, request: Request) -> RestorePoint:
+    source = restored_point(history, stored)
+    if source is not None and stored.reached == stored.timeline.start_revision:
+        if request.needs_users:
+            check_users_unchanged(source, stored)
+        return source
+    nearest = source or last_stored(history.timelines[: history.timelines.index(stored)])
+    if not stored.backups:
+        raise Refusal("timeline-without-backup", nearest, timeline=stored.label, revision=stored.reached)
+    newest = stored.backups[0]
+    if newest.is_complete:
+        nearest = named_point(stored, newest.name)
+    raise Refusal("no-usable-backup", nearest, timeline=stored.label, name=newest.name)

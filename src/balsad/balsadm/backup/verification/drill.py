@@ -1,0 +1,304 @@
+"""The restore test: a db file is restored and opened by a member without ports, and its contents are compared.
+
+It runs in its own process (this module, with `python -m`), so that the upload continues meanwhile and the
+member's memory is released afterwards. The two requests, the progress and the response are lines of JSON:
+
+    {"path": ..., "revision": ..., "expect": {...}, "check": ..., "read_all": ...}
+    48100000      the compaction revision of a running member, once it is known; 0 without one
+    ["progress.load", 4096]      a stage begins, and has this size; a number is its progress
+    {"hash": ..., "compacted": ..., "keys": ..., "missing": {...}, "contents": {...}} or {"problem": ...}
+"""
+
+from __future__ import annotations
+
+import errno
+import gc
+import json
+import logging
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Mapping
+from contextlib import AsyncExitStack, ExitStack, closing, nullcontext, suppress
+from dataclasses import asdict, dataclass, field
+from typing import TYPE_CHECKING, Any, Final, Literal
+
+from balsad.balsadm.backup.configuration.spool import DRILL
+from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
+from balsad.balsadm.base.interpreter import python_command
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.output.progress import Advance, showing_stages, stage
+
+if TYPE_CHECKING:
+    from balsad.balsadm.backup.members.source import LiveHash
+    from balsad.client import Client
+    from balsad.server.env import Disk
+
+PAGE_KEYS: Final = 2000
+PREFIXES_MAX: Final = 2000
+NO_CHECKSUM: Final = "the snapshot does not end with its sha256 checksum"
+_STEPS: Final = 200
+_EVERYTHING: Final = b"\0"
+_FULL: Final = os.strerror(errno.ENOSPC).lower()
+
+Check = Literal["pages", "checksum", "none"]
+"""How damage is found before the member starts: in every page, by the file's checksum, or by the caller."""
+
+
+@dataclass(frozen=True, slots=True)
+class DrillResult:
+    """What the member reports about the restored data."""
+
+    hash: int
+    compacted: int
+    keys: int
+    missing: dict[str, list[int]] = field(default_factory=dict)
+    """Prefixes with fewer keys than expected: how many there are, how many were expected."""
+    contents: dict[str, int] = field(default_factory=dict)
+    """Key counts by the first two path components."""
+
+    def equals(self, live: LiveHash) -> bool | None:
+        """Whether the running member has the same keys; None where the hashes cannot be compared."""
+        return self.hash == live.hash if self.compacted == live.compacted else None
+
+
+class Drill:
+    """The other process, for one `run`. It starts at once, and is ready when the snapshot is."""
+
+    def __init__(self) -> None:
+        self._process = subprocess.Popen(
+            python_command("-m", "balsad.balsadm.backup.verification.drill"),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        )
+
+    def run(
+        self,
+        path: str,
+        revision: int,
+        ask_live: Callable[[], LiveHash | None],
+        expect: Mapping[str, int],
+        *,
+        check: Check = "pages",
+        read_all: bool = False,
+    ) -> DrillResult:
+        """Restore a db file beside itself. Raises Problem: `does-not-restore`, or `system` if the disk is full.
+
+        `ask_live` is called meanwhile: the restored keys are compacted as far as its hash was.
+        `read_all`: read every key.
+        """
+        self._send({"path": path, "revision": revision, "expect": dict(expect), "check": check, "read_all": read_all})
+        live = ask_live()
+        self._send(0 if live is None else live.compacted)
+        response = self._await_response()
+        if _FULL in response.get("problem", "").lower():  # says nothing about the file
+            raise Problem("system", path=os.path.dirname(path), reason=_FULL)
+        if "problem" in response:
+            raise Problem("does-not-restore", member=path, reason=response["problem"])
+        return DrillResult(**response)
+
+    def _await_response(self) -> dict[str, Any]:
+        assert self._process.stdout is not None
+        advance: Advance = int
+        with ExitStack() as stages:
+            for message in map(json.loads, self._process.stdout):
+                if isinstance(message, dict):
+                    return message
+                if isinstance(message, list):
+                    stages.close()
+                    advance = stages.enter_context(stage(*message))
+                else:
+                    advance(message)
+        return {"problem": f"exit code {self._process.wait()}"}
+
+    def _send(self, line: object) -> None:
+        assert self._process.stdin is not None
+        with suppress(BrokenPipeError):  # it has exited; its response says why
+            self._process.stdin.write(json.dumps(line).encode() + b"\n")
+            self._process.stdin.flush()
+
+    def close(self) -> None:
+        with suppress(BrokenPipeError), self._process:  # Closes the pipes and waits.
+            self._process.kill()
+
+
+# ---- in the other process
+
+
+class _ReportedStage:
+    """Prints its progress in steps, so that the pipe does not fill while the parent waits for a member's hash."""
+
+    def __init__(self, text_id: str, total_bytes: int) -> None:
+        print(json.dumps([text_id, total_bytes]), flush=True)
+        self._step_bytes, self._unreported = total_bytes // _STEPS, 0
+
+    def advance(self, count_bytes: int) -> None:
+        self._unreported += count_bytes
+        if self._unreported > self._step_bytes:
+            print(self._unreported, flush=True)
+            self._unreported = 0
+
+
+def main() -> None:
+    # The process is short-lived, and collecting garbage among a million keys is slow.
+    gc.disable()
+    # The member's log must not be mistaken for the backup's output.
+    logging.getLogger("balsad").addHandler(logging.NullHandler())
+    import asyncio
+
+    from balsad.server import embed, offline  # noqa: F401  while there is nothing else to do yet
+
+    line = sys.stdin.readline()
+    if not line:
+        return
+    request = json.loads(line)
+    try:
+        beside = os.path.dirname(request["path"])
+        with (
+            tempfile.TemporaryDirectory(prefix=DRILL, dir=beside, ignore_cleanup_errors=True) as scratch,
+            showing_stages(lambda *about: nullcontext(_ReportedStage(*about))),
+        ):
+            response = asdict(asyncio.run(examine(scratch, _read_compacted, **request)))
+    except Exception as error:
+        # A file that makes a member fail in any way is not a usable backup.
+        response = {"problem": " ".join(str(error).split())[:500] or type(error).__name__}
+    print(json.dumps(response), flush=True)
+    # Nothing is left to write, and freeing a million keys takes time.
+    os._exit(0)
+
+
+def _read_compacted() -> int:
+    return int(sys.stdin.readline() or 0)
+
+
+async def examine(
+    scratch: str,
+    live_compacted: Callable[[], int],
+    *,
+    path: str,
+    revision: int,
+    expect: dict[str, int],
+    check: Check,
+    read_all: bool,
+) -> DrillResult:
+    """Restore a db file in `scratch` and query it. `live_compacted` may block."""
+    from asyncio import to_thread
+
+    from balsad.server.embed import open_member
+    from balsad.server.offline.restore import trial_member
+
+    data, size = f"{scratch}/data", os.path.getsize(path)
+    if check == "checksum":
+        _check_hash(path)
+    async with AsyncExitStack() as stack:
+        with stage("progress.check-pages", size) as advance:
+            disk = stack.enter_context(trial_member(path, data, check_it=check == "pages", advance=advance))
+        _disable_auth(disk, disk.path)
+        with stage("progress.load", size) as advance:
+            disk.reads.restart(advance)
+            client = await stack.enter_async_context(open_member(data, disk=disk))
+        disk.reads.restart(stack.enter_context(stage("progress.source-keys", size)))
+        count = (await client.kv.get(_EVERYTHING, _EVERYTHING, count_only=True)).count
+        missing = {}
+        for prefix, wanted in expect.items():
+            there = (await client.kv.get(prefix, prefix=True, count_only=True)).count
+            if there < wanted:
+                missing[prefix] = [there, wanted]
+        if read_all:
+            await _read_all(client, count)
+        contents = await _contents(client, count)
+        compacted = await to_thread(live_compacted)
+        own = await client.maintenance.hash_kv(revision)
+        if max(0, own.compact_revision) < compacted <= revision:
+            # Meanwhile the cluster compacted; hashes are comparable at the same compaction only.
+            await client.kv.compact(compacted, physical=True)
+            own = await client.maintenance.hash_kv(revision)
+        return DrillResult(own.hash, own.compact_revision, count, missing, contents)
+
+
+def restore(path: str, data_dir: str, *, pages: bool) -> str:
+    """Create a data dir for a single member from a db file."""
+    from balsad.server.embed.member import PEER_URL
+    from balsad.server.env.real import UnsyncedDisk
+    from balsad.server.offline.restore import RestoreOptions, snapshot_restore
+
+    options = RestoreOptions(
+        snapshot_path=path,
+        data_dir=data_dir,
+        initial_cluster=f"default={PEER_URL}",
+        initial_advertise_peer_urls=PEER_URL,
+        # Without the trailing hash, every page is checked instead.
+        skip_hash_check=pages,
+    )
+    disk = UnsyncedDisk()
+    done = snapshot_restore(options, disk=disk)
+    _disable_auth(disk, os.path.join(done.snap_dir, "db"))
+    return data_dir
+
+
+def _check_hash(path: str) -> None:
+    """Raises ValueError unless the file ends with its checksum."""
+    digest = SnapshotDigest()
+    with open(path, "rb", buffering=0) as file, stage("progress.checksum", os.path.getsize(path)) as advance:
+        while piece := file.read(1 << 20):
+            digest.update(piece)
+            advance(len(piece))
+    if not digest.ends_with_checksum:
+        raise ValueError(NO_CHECKSUM)
+
+
+def _disable_auth(disk: Disk, path: str) -> None:
+    """Only the test reads this copy, and it has no password."""
+    from balsad.server.storage import Backend, schema
+
+    with closing(Backend.open(disk, path, appends=True)) as backend:
+        if backend.get(schema.AUTH, schema.AUTH_ENABLED) == b"\x01":
+            backend.put(schema.AUTH, schema.AUTH_ENABLED, b"\x00")
+
+
+async def _read_all(client: Client, count: int) -> None:
+    from balsad.balsadm.cluster.paging import get_page
+
+    key, seen = _EVERYTHING, 0
+    while True:
+        page = await get_page(client, key, _EVERYTHING, PAGE_KEYS)
+        seen += len(page.kvs)
+        if not page.more:
+            break
+        key = page.kvs[-1].key + b"\0"
+    if seen != count:
+        raise ValueError(f"{count} keys are counted, {seen} can be read")
+
+
+async def _contents(client: Client, total: int) -> dict[str, int]:
+    """Key counts by the first two path components (`/registry/pods/`); the remainder is under `...`."""
+    from balsad.client import prefix_end
+
+    counts: dict[str, int] = {}
+    key = _EVERYTHING
+    for _ in range(PREFIXES_MAX):
+        first = await client.kv.get(key, _EVERYTHING, limit=1, keys_only=True)
+        if not first.kvs:
+            return counts
+        prefix = parent_prefix(first.kvs[0].key)
+        key = prefix_end(prefix) if prefix else first.kvs[0].key + b"\0"
+        count = (await client.kv.get(prefix, prefix=True, count_only=True)).count if prefix else 1
+        name = prefix.decode(errors="backslashreplace")
+        counts[name] = counts.get(name, 0) + count
+        if key == _EVERYTHING:
+            return counts
+    counts["..."] = max(0, total - sum(counts.values()))
+    return counts
+
+
+def parent_prefix(key: bytes) -> bytes:
+    """The parent prefix: `/a/b/` for `/a/b/c`, `a/` for `a/b`, and empty for a key without a slash."""
+    start = 1 if key.startswith(b"/") else 0
+    first = key.find(b"/", start)
+    second = key.find(b"/", first + 1) if start and first > 0 else -1
+    return key[: max(first, second) + 1] if first > 0 else b""
+
+
+if __name__ == "__main__":
+    main()

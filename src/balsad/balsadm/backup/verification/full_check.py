@@ -1,0 +1,99 @@
+"""Checks every file that a target retains of a cluster. Only a few parts or one segment are in memory at a time."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Final
+
+from balsad.balsadm.backup.catalog.archive import DAMAGED_BACKUP, Archive, Backup, Failures
+from balsad.balsadm.backup.catalog.model import ClusterHistory
+from balsad.balsadm.backup.catalog.segment_store import MARKS, SegmentEncryptedError
+from balsad.balsadm.backup.formats.checksummed import decode_checksummed
+from balsad.balsadm.backup.formats.generations import policy_prefix
+from balsad.balsadm.backup.formats.manifest import FILE_NAME
+from balsad.balsadm.backup.formats.segment import FOLDER, Segment
+from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
+from balsad.balsadm.base.problem import Problem
+
+_FORMAT: Final = 1
+"""Of marks and policies."""
+
+
+def check_history(
+    archive: Archive, history: ClusterHistory, identities: Sequence[Any], progress: Callable[[int], object]
+) -> tuple[Failures, list[Segment]]:
+    """Returns the damage, which is recorded, and the segments that no key opens. Raises Problem if the target fails."""
+    failures: Failures = []
+    unread: list[Segment] = []
+    for stored in history.timelines:
+        for backup in stored.backups:
+            failures += _check_backup(archive, backup, identities, progress)
+        try:
+            damaged, encrypted = check_segments(archive, stored, identities, progress)
+        except SegmentEncryptedError:
+            damaged, encrypted = [], list(stored.segments)
+        failures += damaged + missing_segments(stored)
+        unread += encrypted
+    failures += [("file-damaged", {"file": file, "url": history.url}) for file in _damaged_metadata(archive, history)]
+    return failures, unread
+
+
+def _check_backup(
+    archive: Archive, backup: Backup, identities: Sequence[Any], progress: Callable[[int], object]
+) -> Failures:
+    try:
+        try:
+            archive.read(backup, identities, None, progress)
+        except Problem as problem:
+            if problem.id != "part-unreadable":
+                raise
+            archive.read(backup, (), None, progress)  # It is for an earlier key. Its checksums need none.
+        archive.check_contents(backup)
+    except Problem as problem:
+        if problem.id not in DAMAGED_BACKUP:
+            raise
+        has_expired = archive.target.get(f"{backup.name}/{FILE_NAME}") is None
+        return [] if has_expired else [(problem.id, problem.facts)]
+    return []
+
+
+def _damaged_metadata(archive: Archive, history: ClusterHistory) -> list[str]:
+    """Manifests and timeline records were read with the catalog. The other small files are read here."""
+    damaged = {file for file in history.damaged_files if file.endswith(FILE_NAME) or file.startswith("timelines/")}
+    # A backup that the operator has deleted as a whole is no damage.
+    directories = {item.name.partition("/")[0] for item in archive.items}
+    for stored in history.timelines:
+        damaged |= {f"{entry.name}/{FILE_NAME}" for entry in stored.lost_backups if entry.name in directories}
+    for file, parse in _small_files(archive, history):
+        if _is_intact(archive, file, parse):
+            archive.damage.discard(file)
+        else:
+            archive.damage.add(file)
+            damaged.add(file)
+    return sorted(damaged)
+
+
+def _small_files(archive: Archive, history: ClusterHistory) -> Iterator[tuple[str, Callable[[bytes], object]]]:
+    """Verdicts, marks and policies, each with a parser that raises ValueError."""
+    for backup in history.backups:
+        for file in backup.files:
+            if file.endswith(".json") and file != FILE_NAME:
+                yield f"{backup.name}/{file}", json.loads
+    marks = (f"{FOLDER}{stored.timeline.directory}/{MARKS}" for stored in history.timelines)
+    prefixes = (policy_prefix(history.name), *marks)
+    for item in archive.items:
+        if item.name.startswith(prefixes):
+            yield item.name, lambda data: decode_checksummed(data, _FORMAT)
+
+
+def _is_intact(archive: Archive, file: str, parse: Callable[[bytes], object]) -> bool:
+    """Also true of a file that has expired since the listing."""
+    for _ in range(2):  # A faulty transfer is not damage.
+        try:
+            if (data := archive.target.get(file)) is not None:
+                parse(data)
+        except ValueError:
+            continue
+        return True
+    return False

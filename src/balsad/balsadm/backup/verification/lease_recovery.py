@@ -1,0 +1,135 @@
+"""The leases of a restored db: those of the last list or full backup before its point, corrected by the keys."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, Final
+
+from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.catalog.chain import Base, Chain, following
+from balsad.balsadm.backup.catalog.segment_store import UNREADABLE, ChangeStore
+from balsad.balsadm.backup.formats.catching_up import PUT_BYTES, lease_ttls_of, rows_after
+from balsad.balsadm.backup.formats.segment import LeaseList, SegmentError, lease_lists, lease_ttls
+from balsad.balsadm.backup.restore_points.outcomes import RestorePoint
+from balsad.balsadm.backup.verification.verify import fetch
+from balsad.balsadm.base.problem import Problem
+from balsad.client.codec import decode
+from balsad.client.messages import KeyValue
+from balsad.server.offline.db_file import open_view
+from balsad.server.offline.errors import OpsError
+from balsad.server.storage.bolt import View
+
+_LATE_SEGMENTS: Final = 3
+"""A TTL whose request failed is stored with one of the next segments."""
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseUse:
+    attached: set[int]
+    """Leases that have keys."""
+    emptied: set[int]
+    """Leases whose last key was deleted. That is all that a watch shows of a lease's end."""
+
+
+def read_lease_use(view: View, after_revision: int) -> LeaseUse:
+    """Only deletions after `after_revision` count."""
+    leased: dict[bytes, int] = {}
+    deleted: set[int] = set()
+    for name, value in rows_after(view, 0):
+        kv = decode(KeyValue, value)
+        previous = leased.pop(kv.key, 0)
+        if len(name) == PUT_BYTES:
+            deleted.discard(previous)
+            if kv.lease:
+                leased[kv.key] = kv.lease
+        elif previous and int.from_bytes(name[:8], "big") > after_revision:
+            deleted.add(previous)
+    attached = set(leased.values())
+    return LeaseUse(attached, deleted - attached)
+
+
+@dataclass(frozen=True, slots=True)
+class NearestLists:
+    """The lease lists on both sides of a point. There is no `before` if the point's full backup is nearer."""
+
+    before: LeaseList | None = None
+    after: LeaseList | None = None
+
+    @property
+    def ttls(self) -> dict[int, int]:
+        return {**(self.after.ttls if self.after else {}), **(self.before.ttls if self.before else {})}
+
+
+def read_lists(store: ChangeStore, point: RestorePoint, on_unreadable: Callable[[str], None]) -> Iterator[LeaseList]:
+    """The lists in the segment that has a point's revision, and in its neighbours."""
+    segments = {*point.chain.segments[-2:], *following(point.stored.usable_segments, point.revision - 1)[:1]}
+    segments.update(following(point.stored.usable_segments, point.revision)[:1])
+    for segment in sorted(segments):
+        if segment.last <= point.chain.base.revision <= point.revision:
+            continue  # The full backup is nearer.
+        try:
+            yield from lease_lists(store.read(segment))
+        except UNREADABLE:
+            on_unreadable(store.prefix + segment.name)
+
+
+def nearest_lists(lists: Iterable[LeaseList], chain: Chain, time_ms: int | None) -> NearestLists:
+    """Without a time, the last list of the chain's revision counts."""
+    before, after, base = None, None, chain.base
+    for listed in lists:
+        if listed.last <= chain.revision and (time_ms is None or listed.time_ms <= time_ms):
+            if before is None or listed.position >= before.position:
+                before = listed
+        elif listed.first >= chain.revision and (after is None or listed.position < after.position):
+            after = listed
+    is_base_before = base.revision <= chain.revision and (time_ms is None or base.time_ms <= time_ms)
+    if before is not None and is_base_before and before.position <= (base.revision, base.time_ms):
+        before = None
+    return NearestLists(before, after)
+
+
+def choose_leases(built: Mapping[int, int], use: LeaseUse, lists: NearestLists) -> tuple[dict[int, int], set[int]]:
+    """The TTLs of a point's leases, and the leases that are presumed to have ended. `built` are those in its db.
+
+    A lease that has lost its last key may have ended, unless a later list has it. If an ended lease came back, its
+    holder could renew it and assume that it still has its lock.
+    """
+    leases = dict(built)
+    if lists.before is not None:
+        known = leases | lists.ttls
+        leases = {lease: known[lease] for lease in known if lease in use.attached or lease in lists.before.ttls}
+    survivors = lists.after.ttls if lists.after else {}
+    ended = (use.emptied & leases.keys()) - survivors.keys()
+    leases = {lease: survivors[lease] for lease in use.emptied & survivors.keys()} | leases
+    return {lease: ttl_s for lease, ttl_s in leases.items() if lease not in ended}, ended
+
+
+def find_ttls(
+    archive: Archive, store: ChangeStore, point: RestorePoint, identities: Sequence[Any], leases: Set[int], path: str
+) -> dict[int, int]:
+    """The TTLs of `leases` in the files next to a point's chain. `path` is for a temporary file.
+
+    An unreadable file is skipped: the keys do not depend on it, and the caller reports what remains unknown.
+    """
+    ttls: dict[int, int] = {}
+    for segment in following(point.stored.usable_segments, point.revision - 1)[: 1 + _LATE_SEGMENTS]:
+        with suppress(Problem, SegmentError):
+            ttls = lease_ttls(store.read(segment)) | ttls
+    if (missing := leases - ttls.keys()) and (other := _backup_on_other_side(point)):
+        with suppress(Problem, OpsError):
+            fetch(archive, archive.find(other.name), identities, path)
+            with open_view(path) as view:
+                ttls |= lease_ttls_of(view, missing)
+            os.unlink(path)
+    return {lease: ttls[lease] for lease in leases if lease in ttls}
+
+
+def _backup_on_other_side(point: RestorePoint) -> Base | None:
+    """Of the two full backups around a point, the one that it is not built from."""
+    bases = sorted(point.stored.bases, key=lambda base: base.position)
+    if point.revision < point.chain.base.revision:
+        return next((base for base in reversed(bases) if base.revision <= point.revision), None)
+    return next((base for base in bases if base.revision > point.revision), None)

@@ -1,0 +1,111 @@
+"""Verification of a stored backup: it is fetched, restored and opened again."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+from balsad.balsadm.backup.catalog.archive import FAILURE, VERIFIED_PREFIX, Archive, Backup, Failures
+from balsad.balsadm.backup.members.source import LiveHash
+from balsad.balsadm.backup.verification.drill import Drill, DrillResult
+from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.problem import Problem, os_errors_as
+from balsad.balsadm.output.progress import stage
+
+SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
+"""Findings about the member that supplied a snapshot."""
+
+
+def fetch(
+    archive: Archive, backup: Backup, identities: Sequence[Any], path: str, progress: Callable[[int], object] = int
+) -> None:
+    """Write a backup's db file to `path`; a partial file is removed. Raises Problem."""
+    require_space(os.path.dirname(path), backup.manifest.file.size)
+    try:
+        with os_errors_as("system", path=path), open(path, "wb") as file:
+            archive.read(backup, identities, file, progress)
+    except BaseException:
+        Path(path).unlink(missing_ok=True)
+        raise
+
+
+def drill_backup(
+    archive: Archive,
+    backup: Backup,
+    identities: Sequence[Any],
+    scratch: str,
+    *,
+    expect: Mapping[str, int],
+    read_all: bool,
+    now: datetime,
+    on_read_only: Callable[[], None] | None = None,
+) -> tuple[DrillResult, Failures]:
+    """Restore a backup in `scratch`, compare it with what it was when it was made, and store the result.
+
+    With `on_read_only`, a target that does not accept the result is no error.
+    Raises Problem, for a part that is missing, altered or not for this key.
+    """
+    manifest = backup.manifest
+    path = os.path.join(scratch, "snapshot.db")
+    with stage("restore.progress", manifest.file.size) as advance:
+        fetch(archive, backup, identities, path, advance)
+    recorded = verified_hash(archive, backup)
+    with closing(Drill()) as drill:
+        verdict = drill.run(path, manifest.revision, lambda: recorded, expect, read_all=read_all)
+    failures: Failures = []
+    if manifest.keys not in (None, verdict.keys) or (recorded is not None and verdict.equals(recorded) is False):
+        failures.append(("backup-changed", {"name": backup.name}))
+    # A restore test cannot show that the member was not corrupt, so it does not overrule that finding.
+    failures += [failure for failure in _recorded_failures(archive, backup) if failure[0] in SOURCE_FAULTS]
+    if manifest.source_fault and not failures:  # The verdict with the details is lost.
+        failures.append(("backup-verification-failed", {"name": backup.name}))
+    try:
+        record_verdict(archive, backup.name, verdict, None, "read back", now, failures)
+    except Problem as problem:
+        if on_read_only is None or problem.id not in ("target-not-writable", "target-not-permitted"):
+            raise
+        on_read_only()
+    return verdict, failures
+
+
+def _recorded_failures(archive: Archive, backup: Backup) -> Failures:
+    if backup.state != "failed" or not backup.verdicts:
+        return []
+    try:
+        record = json.loads(archive.target.get(f"{backup.name}/{backup.verdicts[-1]}") or b"{}")
+        return [(failure["id"], failure["facts"]) for failure in record["failures"]]
+    except (ValueError, KeyError, TypeError):
+        return []
+
+
+def verified_hash(archive: Archive, backup: Backup) -> LiveHash | None:
+    """The hash that a backup was verified with, and how far its copy was compacted then."""
+    verifications = [file for file in backup.verdicts if file.startswith(VERIFIED_PREFIX)]
+    if not verifications:
+        return None
+    try:
+        record = json.loads(archive.target.get(f"{backup.name}/{verifications[0]}") or b"{}")
+        return LiveHash(backup.name, int(record["hash"]), int(record["compacted"]))
+    except (ValueError, KeyError, TypeError):
+        return None
+
+
+def record_verdict(
+    archive: Archive, name: str, verdict: DrillResult, live: LiveHash | None, how: str, at: datetime, failures: Failures
+) -> None:
+    """Store the result of a restore test. Prefixes with fewer keys than expected are added to `failures`."""
+    for prefix, (count, wanted) in verdict.missing.items():
+        failures.append(("keys-missing", {"prefix": prefix, "count": count, "wanted": wanted}))
+    compared = None
+    if live is not None:
+        equal = verdict.equals(live)
+        compared = {"member": live.member, "hash": live.hash, "compacted": live.compacted, "equal": equal}
+    fields = {"how": how, "hash": verdict.hash, "compacted": verdict.compacted, "keys": verdict.keys}
+    archive.write_verdict(
+        name, FAILURE if failures else VERIFIED_PREFIX, {**fields, "compared": compared}, failures, at
+    )
