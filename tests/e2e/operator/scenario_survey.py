@@ -330,6 +330,41 @@ def restored_under_load(stage):
     assert "copy.settled" in stage.messages
 
 
+@scene()
+def job_finished_after_a_migration(stage):
+    """A restore that has lost the key would look the same."""
+    (host,) = stage.hosts
+    stage.write("jobs/1", 1)
+    stage.beat(3)
+    stage.restore_by_hand(host, stage.oracle.snapshot())
+    stage.beat(3)
+    stage.oracle.call(host.address, "kv/deleterange", key=encode("jobs/1"))
+    stage.beat(3)
+    (loss,) = stage.run("recover")["result"]["possible_losses"]
+    assert (loss["name"], loss["keys"]["names"]) == (f"m1:{MEMBER}.old", ["jobs/1"])
+    assert "copy.unproven" in stage.messages
+    stage.recover(f"--from m1:{MEMBER}.old --dry-run", steps=[f"restore m1:{MEMBER}.old"])
+    stage.recover("--from m1", steps=[""])
+    assert stage.run("recover")["result"]["possible_losses"] == []
+
+
+@scene()
+def rebuilt_beside_other_files(stage):
+    """A rebuild settles the files whose keys its plan or `recover` has stated, and no other."""
+    (host,) = stage.hosts
+    saved = stage.oracle.snapshot()
+    stage.write("orders/old", 5)
+    stage.restore_by_hand(host, saved)
+    stage.write("orders/new", 1)
+    host.path("/opt/saved.db").write_bytes(stage.oracle.snapshot())
+    stage.write("first", 1)
+    stage.save_from_cron(host)
+    stage.run(f"restore {host.path('/opt/saved.db')} --yes")
+    assert [copy["name"] for copy in stage.run("recover", 1)["result"]["copies"]] == ["m1", f"m1:{MEMBER}.old"]
+    stage.run(f"recover --from {host.path('/opt/saved.db')} --yes")
+    assert {"copy.given-up", "copy.merge"} <= stage.messages
+
+
 @scene(size=3)
 def one_log_and_other_keys(stage):
     """The hosts were restored from different snapshots of the same revision."""
@@ -357,8 +392,10 @@ def one_log_and_other_keys(stage):
 @scene()
 def restored_with_a_bump(stage):
     (host,) = stage.hosts
+    stage.write("second")
     saved = stage.oracle.snapshot()
     stage.write("late")
+    stage.write("first", 1)  # its older value in the cluster proves the loss
     stage.save_from_cron(host)
     stage.restore_by_hand(host, saved, bump_revision=10**9, mark_compacted=True)
     stage.write("new", 1)
@@ -372,7 +409,8 @@ def restored_with_a_bump(stage):
     assert "copy.settled" in stage.messages
     host.erase_data()
     stage.run(f"restore {host.path('/opt/saved.db')} --yes")
-    stage.recover(steps=[])
+    # The choice was lost with the data, and this plan could not state the keys of the newer snapshot.
+    assert stage.stops_at("writes-elsewhere", 1) == f"recover --from m1:{SNAPSHOT}"
     assert "copy.skipped" not in stage.messages
 
 

@@ -17,7 +17,15 @@ from balsad.server.storage.wal import read_log, valid_snapshot_entries
 from tests.kit.random_operator import advice, file_times
 from tests.kit.random_operator.agreement import check_agreement
 from tests.kit.random_operator.clients import PREFIX, Clients, numbers_in
-from tests.kit.random_operator.histories import EMPTY, State, check_merge, check_overwrite, check_stated_keys, summarize
+from tests.kit.random_operator.histories import (
+    EMPTY,
+    State,
+    check_merge,
+    check_overwrite,
+    check_stated_keys,
+    keys_prove_loss,
+    summarize,
+)
 from tests.kit.random_operator.manual_fixes import FIXES, member_dir
 from tests.kit.random_operator.operator import DeadEndError
 from tests.kit.random_operator.oracle import RequestFailed, encode
@@ -42,14 +50,21 @@ def _numbers_at(path):
     return numbers
 
 
-def _superseded(path):
-    """The requests that a member's directory has only in WAL records which later ones have replaced."""
+def _logged(path):
+    """The requests in a directory's log since its last Raft snapshot; None if it has no readable log."""
     disk, wal = real_env().disk, str(path / "wal")
     try:
         entries = read_log(disk, wal, valid_snapshot_entries(disk, wal)[-1]).entries
     except (StorageError, IndexError):
+        return None
+    return set().union(*(numbers_in(entry.data) for entry in entries))
+
+
+def _superseded(path):
+    """The requests that a member's directory has only in WAL records which later ones have replaced."""
+    if (logged := _logged(path)) is None:
         return set()
-    valid = _numbers_at(path / "snap/db").union(*(numbers_in(entry.data) for entry in entries))
+    valid = _numbers_at(path / "snap/db") | logged
     return {number for number in _numbers_at(path) if number > max(valid, default=0)}
 
 
@@ -65,6 +80,9 @@ class BotchedRepair:
         self._backed_up = self._original = EMPTY
         self._announced = set()
         """The keys that a plan has named as lost, or that a copy has which the operator has seen and declined."""
+        self._noted = set()
+        """The keys that a note has named as either lost or deleted."""
+        self._merged = set()
 
     def play(self, *, is_newcomer):
         operator, random = self.operator, self.random
@@ -231,6 +249,8 @@ class BotchedRepair:
             result = self._balsadm([*arguments, "--yes"] if advice.asks_for_confirmation(arguments) else arguments)
             if "--dry-run" not in arguments and result.code != 2:
                 members = self._check_command(result, members)
+            for loss in result.output.get("result", {}).get("possible_losses", ()):
+                self._noted.update(loss["keys"]["names"])
             announced = sum(message.fields["count"] for message in result.messages if message.id == "copy.discarded")
             cut = {name: numbers for name, numbers in cut.items() if len(numbers) > announced}
             todo = self._next_commands(result, done, todo)
@@ -288,6 +308,7 @@ class BotchedRepair:
     def _check_merge(self, plan, members):
         stated = {key for key in (*plan["missing"], *plan["changed"]) if key.startswith(PREFIX)}
         self._announced.update(plan["conflicts"])
+        self._merged |= stated
         changed = {name: state.rows for name, state in self._members().items() if state.rows != members[name].rows}
         assert changed or not stated, f"the merge has not written {summarize(stated)}"
         for name, rows in list(changed.items())[:1]:
@@ -314,9 +335,22 @@ class BotchedRepair:
         assert kept.rows == written.rows, "exit code 0, but no cluster has ever had these keys"
         for name, state in copies.items():
             own = state.own_keys(kept)
+            if own and own <= self._noted and not self._is_loss_provable(name, state, kept):
+                continue
             assert own <= self._announced, f"exit code 0, but only {name} has {summarize(own - self._announced)}"
             if state.is_related(kept):
                 is_better = len(own) > len(kept.lost_keys(state) - state.changed_keys(kept))
             else:
                 is_better = state.is_related(self._original)
             assert not is_better, f"the first advice has lost {summarize(own)}, which {name} would have kept"
+
+    def _is_loss_provable(self, name, state, kept):
+        """Whether a key or the logs show that the cluster has never had some of a copy's writes."""
+        unmerged = {key: value for key, value in kept.rows.items() if key not in self._merged}  # at known revisions
+        if keys_prove_loss(state, State(unmerged, kept.past), self._clients.revisions):
+            return True
+        path = self.kept_paths.get(name) or next((member_dir(host) for host in self.hosts if host.name == name), None)
+        logged = (path and path.is_dir() and _logged(path)) or set()
+        lost = {number for _, number in state.past - kept.past}
+        logs = [_logged(member_dir(host)) or set() for host in self.hosts if host.process()]
+        return bool(logged & lost) and all(logged & log for log in logs)

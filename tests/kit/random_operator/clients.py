@@ -32,6 +32,8 @@ class Clients:
         self.states = {0: EMPTY}
         """The state after each request, by its number."""
         self.acknowledged = set()
+        self.revisions = {}
+        """Of each acknowledged request, by its number."""
         self._failed = {}
         """The changes of each request that was not acknowledged, by its number."""
         self._names = itertools.count(1)
@@ -141,5 +143,6 @@ class Clients:
         self._state = self.states[number] = self._state.after(number, values)
         writes = [Write(encode(key), *(row or DELETED)) for key, row in changes.items()]
         self._revision = self.oracle.record(writes, self._address, method, **body)["revision"]
+        self.revisions[number] = int(self._revision)
         self.acknowledged.add(number)
         del self._failed[number]

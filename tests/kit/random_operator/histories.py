@@ -52,6 +52,15 @@ def summarize(keys):
     return f"{len(keys)} keys, such as {sorted(keys)[:4]}"
 
 
+def keys_prove_loss(copy, kept, revisions):
+    """Whether the present keys rule out that `kept` is a later state of the copy. `revisions` are by request."""
+    if not copy.is_related(kept):
+        return True
+    end = revisions[max(number for _, number in copy.past if number in revisions)]
+    # A later state has exactly the copy's value of each key that was last written by then.
+    return any(revisions.get(value.number, end + 1) <= end for _, value in kept.rows.items() - copy.rows.items())
+
+
 def check_stated_keys(name, discarded, kept, stated):
     """Compare a plan's `StatedKeys` for a member with what was really lost with its data."""
     omitted = (discarded.lost_keys(kept) | discarded.returning_keys(kept)) - stated.all

@@ -118,7 +118,7 @@ class ClusterClient(BlockingClient):
 
     def __init__(self, client: Client, loop: SmallLoop, session: ClusterSession) -> None:
         super().__init__(client, loop, session.timeout_s)
-        self._session = session
+        self.session = session
 
     def at(self, endpoint: str, action: Callable[[Client], Coroutine[Any, Any, T]]) -> T:
         """Ask one member. A long timeout of the action is not spent on a member that is down."""
@@ -150,7 +150,7 @@ class ClusterClient(BlockingClient):
     @contextmanager
     def reconnected(self) -> Iterator[ClusterClient]:
         """A client with its own event loop and the current certificate files. It has not logged in yet."""
-        session, loop = self._session, SmallLoop()
+        session, loop = self.session, SmallLoop()
         connection = replace(session.connection, endpoints=tuple(self.client.endpoints), discovery_srv="")
         client = make_client(connection, loop, session.console)
         fresh = ClusterClient(client, loop, session)
@@ -195,7 +195,7 @@ class ClusterClient(BlockingClient):
     def disconnect(self) -> None:
         """Before a member is stopped. etcd waits 6 s for a client that does not respond to its GOAWAY."""
         self.client.channel.disconnect()
-        self._session.disconnect()
+        self.session.disconnect()
 
     def memberships(self, endpoints: Sequence[str]) -> list[Membership]:
         """The member list of each server that responds at these endpoints."""
@@ -254,7 +254,7 @@ class ClusterClient(BlockingClient):
 
     def metrics(self, member: MemberStatus) -> Metrics:
         """Read a member's metrics at its `metrics-url`, or else at its client URL. Empty if that fails."""
-        connection = self._session.connection
+        connection = self.session.connection
         try:
             return fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))[0]
         except (OSError, HTTPException, ValueError):
@@ -283,7 +283,7 @@ class ClusterClient(BlockingClient):
                 return check()
             except (Problem, RequestError) as error:
                 if self.loop.time() > deadline:
-                    raise self._session.problem_of(error) from None
+                    raise self.session.problem_of(error) from None
             self.run(sleep(self.loop, TIMING.poll_s))
 
     def clear_alarm(self, alarm: str, *of: int) -> None:

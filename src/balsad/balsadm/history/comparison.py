@@ -95,7 +95,7 @@ class Side:
     rewritten: Sequence[bytes] = ()
     """The own keys and conflicts that both sides have, with different values."""
     further: Sequence[bytes] = ()
-    """The conflicts in which this side's version can follow from the other's, which may not have written at all."""
+    """The conflicts without a lease in which this side's version can follow from the other's."""
     deleted: Sequence[bytes] = ()
     """The keys that this side has deleted, and the other has unchanged."""
     may_be_earlier_state: bool = False
@@ -314,7 +314,7 @@ def _describe_side(side: KeySet, other: KeySet, common: int, conflicts: set[byte
         own=own,
         leased=[key for key in own if _unpack(side.entries[key]).is_leased],
         rewritten=sorted(rewritten),
-        further=sorted(further),
+        further=sorted(key for key in further if not _unpack(side.entries[key]).is_leased),
         deleted=sorted(deleted),
         may_be_earlier_state=_continues(other, side),
         users=_only_in(side.users, other.users),

@@ -71,12 +71,12 @@ def is_only_raised(view: View) -> bool:
     return buckets.get(schema.KEY, row) == b"" and buckets.get(schema.META, schema.FINISHED_COMPACT) != row
 
 
-async def read_live_keys(client: Client, *, has_quorum: bool = True) -> KeySet:
-    """The keys of a running member at its present revision. Raises RequestError.
+async def read_live_keys(client: Client, *, has_quorum: bool = True, revision: int = 0) -> KeySet:
+    """The keys of a running member at a revision, by default its present one. Raises RequestError.
 
     Without a quorum, it cannot list its users, roles and leases.
     """
-    keys = await _read_uncompacted(client, serializable=not has_quorum)
+    keys = await _read_uncompacted(client, revision, serializable=not has_quorum)
     if not has_quorum:
         return keys
     # What this user may not list stays unknown. Users and roles need root, so they come last.
@@ -94,22 +94,24 @@ async def read_lease_ids(client: Client) -> frozenset[int]:
     return frozenset(lease.ID for lease in response.leases)
 
 
-async def _read_uncompacted(client: Client, *, serializable: bool) -> KeySet:
+async def _read_uncompacted(client: Client, revision: int, *, serializable: bool) -> KeySet:
     for _ in range(_ATTEMPTS - 1):
         try:
-            return await _read_pages(client, serializable=serializable)
+            return await _read_pages(client, revision, serializable=serializable)
         except CompactedError:
             continue
-    return await _read_pages(client, serializable=serializable)
+    return await _read_pages(client, revision, serializable=serializable)
 
 
-async def _read_pages(client: Client, *, serializable: bool) -> KeySet:
+async def _read_pages(client: Client, revision: int, *, serializable: bool) -> KeySet:
     entries: dict[bytes, bytes] = {}
     limit = FIRST_PAGE_KEYS
     size_bytes = (await client.maintenance.status(timeout=CALL_S)).dbSizeInUse
     with stage("progress.member-keys", size_bytes) as advance:
-        page = await get_page(client, b"\0", b"\0", limit, serializable=serializable, timeout_s=CALL_S)
-        revision = page.header.revision
+        page = await get_page(
+            client, b"\0", b"\0", limit, revision=revision, serializable=serializable, timeout_s=CALL_S
+        )
+        revision = revision or page.header.revision
         while True:
             for kv in page.kvs:
                 entries[kv.key] = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)

@@ -50,6 +50,7 @@ from balsad.server.storage import Backend, DataDir, schema
 from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.meta import Meta, encode_meta
 
+WHOLE_LOG: Final = 1 << 64
 _MEMBERSHIP: Final = (schema.MEMBERS, schema.MEMBERS_REMOVED, schema.CLUSTER)
 
 
@@ -136,10 +137,15 @@ class _Work:
     files: ExitStack
     rows: dict[str, RowCache]
     """By file: its states have most pages in common."""
+    last_index: int
 
 
-def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
-    """Write the db file to `path`. `data_dir` is not changed; `scratch` is created and removed. Raises Problem."""
+def salvage(data_dir: str, scratch: str, path: str, *, is_source: bool = True, last_index: int = WHOLE_LOG) -> Salvaged:
+    """Write the db file to `path`. `data_dir` is not changed; `scratch` is created and removed. Raises Problem.
+
+    A result that is only compared, and is no source of data, is built a second time only if its db lacks a write.
+    Entries after `last_index` are left out, and are no loss.
+    """
     place, disk = DataDir(data_dir), ScanDisk()
     shutil.rmtree(scratch, ignore_errors=True)
     try:
@@ -155,7 +161,7 @@ def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
             damage += [f"{defect.path} at offset {defect.offset}: {defect.reason}" for defect in log.damage]
             with _reading(disk, "progress.check-pages", db_bytes):
                 bases = _bases(place, db, log, is_db_intact=not db_problem)
-            work = _Work(log, db, scratch, files, {})
+            work = _Work(log, db, scratch, files, {}, last_index)
             for base in bases:
                 if base.kind is BaseKind.PREVIOUS and not db_problem:
                     continue  # It only serves to check the db.
@@ -164,7 +170,7 @@ def salvage(data_dir: str, scratch: str, path: str) -> Salvaged:
                 except MEMBER_ERRORS as error:
                     damage.append(f"{base.kind}: {error}")
                     continue
-                if db is not None and base.kind is BaseKind.DB:
+                if base.kind is BaseKind.DB and (is_source or built.result.loss):
                     built = _cross_check(built, bases, work)
                     if built.result.base is not BaseKind.DB or built.result.loss.revisions:
                         damage.append(f"{place.db}: a page is outdated")
@@ -280,7 +286,7 @@ def _build(base: _Base, work: _Work) -> _Built:
         assert base_view is not None, "it has been restored"
         if end > base.index:
             _check_same_cluster(base_view, base.index, log)
-        append_entries(member.wal, log.entries(range(base.index + 1, end + 1)))
+        append_entries(member.wal, log.entries(range(base.index + 1, min(end, work.last_index) + 1)))
         run_member(member.path, disk)
         shutil.rmtree(member.wal)
         _restore_membership(base_view, disk)

@@ -1,6 +1,7 @@
 """Since when a member has had its data, and which other copies were given up for it. All functions raise Problem.
 
-    DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041, "marks": ["57-61"]}
+    DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041,
+                                      "source_revision": 41, "marks": ["57-61"]}
 
 The record is part of the data, so every machine sees it, and it lapses when the data is replaced. etcd ignores it.
 """
@@ -28,6 +29,8 @@ class SettledRecord:
     """Of the cluster when the record was written. It does not apply to data that is behind that."""
     rebuilt_at: int | None = None
     """The revision at which balsadm has started this cluster, above all that it knew of the earlier one."""
+    source_revision: int | None = None
+    """The revision of that rebuild's source. A record without it gives up every copy below `rebuilt_at`."""
     marks: tuple[str, ...] = ()
     """Of the copies that the operator has declined or merged."""
 
@@ -48,8 +51,8 @@ def parse_record(text: str) -> SettledRecord | None:
 class DataOrigin:
     created_at: float
     """The birth time of its log. Where `stat` has none, the time of its oldest file: the data may be older."""
-    placed_at: float
-    """The same, or the later time at which its directory was moved here."""
+    started_at: float
+    """The last change of its directory. The member has had this data at least since then."""
     is_restored: bool = False
     """Whether the data still shows that it was made from a snapshot."""
     record: SettledRecord | None = None
@@ -75,10 +78,9 @@ def parse_origin(output: str) -> DataOrigin | None:
     if not times["modified"]:
         return None
     created_at = min(times["born"] or times["modified"])
-    placed_at = max([created_at, *times["moved"]])
     return DataOrigin(
         created_at=created_at,
-        placed_at=placed_at,
+        started_at=max([created_at, *times["changed"]]),
         is_restored=bool(times["restored"]),
         record=record,
         has_unreadable_record=has_unreadable_record,

@@ -27,13 +27,15 @@ from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
+from balsad.balsadm.invocation.given_up_files import advise_merges, say_given_up
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
-from balsad.balsadm.operations.settling import settle_declined
+from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
@@ -89,6 +91,7 @@ class Recovery:
         """Actions that were planned, but never began. Each may be planned once more."""
         self.has_used_source = False
 
+    @remembering_keys()
     def run(self) -> None:
         """Sets the exit code. Raises Problem."""
         self.output.result["steps"] = self.steps
@@ -211,14 +214,31 @@ class Recovery:
                 self._start(report, situation)
             case KeepCurrent():
                 self._keep_current(report)
+            case Rebuild():
+                self._rebuild(report, situation, action)
             case Operate():
                 self._operate(report, situation, action)
 
+    def _rebuild(self, report: Report, situation: Situation, action: Rebuild) -> None:
+        """Rebuild the cluster. That is a choice against the other files only if the operator has named the source."""
+        files = files_given_up(report.facts, self.answers.source)
+        if not self.answers.source:
+            files = [copy for copy in files if copy.is_settled]
+        say_given_up(self.output, files)
+        self._operate(report, situation, action)
+        if files and action in self.attempted and not self.output.code and not self.context.flags.on("dry-run"):
+            advise_merges(self.output, files)
+            with self.output.muted(), suppress(Problem):  # without the record, the next survey reports them again
+                settle_after_rebuild(self.context, files)
+
     def _keep_current(self, report: Report) -> None:
-        declined = [copy for copy in report.facts.copies if copy.needs_decision]
+        declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
+        say_given_up(self.output, declined)
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
+        if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
+            advise_merges(self.output, declined)
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
     def _operate(self, report: Report, situation: Situation, action: Operate) -> None:

@@ -17,14 +17,14 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
-from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
 from balsad.balsadm.survey.copies.current import Current
-from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file
 from balsad.balsadm.survey.readings.cluster import Facts
@@ -34,7 +34,20 @@ def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit])
     """Keep the cluster's data instead of each copy that the survey has reported."""
     search = CopySearch(sources, facts, visits)
     search.read_failed_members()
-    _record(search, [copy for copy in facts.copies if copy.needs_decision or copy.is_settled])
+    _record(search, [copy for copy in facts.copies if copy.needs_decision or copy.is_possible_loss or copy.is_settled])
+
+
+def files_given_up(facts: Facts, source: str) -> list[DataCopy]:
+    """List the compared or settled files, other than the chosen `source`. No plan states their keys."""
+    files = [copy for copy in facts.copies if copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY)]
+    known = [copy for copy in files if copy.comparison or copy.is_settled or copy.relation is Relation.CURRENT]
+    return [copy for copy in known if not copy.is_named(source)]
+
+
+def settle_after_rebuild(sources: Sources, copies: Sequence[DataCopy]) -> None:
+    """Record in a new cluster the files whose keys the operator was shown before its plan."""
+    survey = survey_members(sources, Depth.ALL_HOSTS)
+    _record(CopySearch(sources, survey.facts, survey.visits), copies)
 
 
 def settle_merged(sources: Sources, db_path: str, keys: KeySet) -> None:
@@ -68,7 +81,7 @@ def _is_in_file(search: CopySearch, read: ReadCopy, db_path: str, keys: KeySet) 
     if has_last_write(Screening(position=whole.position, sampled=sampled)):
         return True
     own_keys = search.or_unknown(lambda: read_keys(whole))
-    return isinstance(own_keys, KeySet) and may_have_only_expired_keys(compare(keys, own_keys).theirs)
+    return isinstance(own_keys, KeySet) and is_earlier_state(compare(keys, own_keys).theirs)
 
 
 def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
@@ -83,8 +96,11 @@ def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
         current.copy.cluster_id,
         LocalChoice(at=time.time(), revision=revision, until=max(times, default=None), marks=marks),
     )
+    record = SettledRecord(
+        revision=revision, rebuilt_at=choices.rebuilt_at, source_revision=choices.source_revision, marks=marks
+    )
     for host in current.hosts:
         try:
-            write_record(host, SettledRecord(revision=revision, rebuilt_at=choices.rebuilt_at, marks=marks))
+            write_record(host, record)
         except Problem as problem:
             output.note("copy.unrecorded", host=host.place, reason=output.text.reason(problem.id, problem.facts))

@@ -209,14 +209,13 @@ def test_the_search_covers_kubeadm_mounts_roots_home_and_only_trusted_jobs(site,
     }
 
 
-def test_a_rename_of_the_data_counts_as_its_placement_and_a_chown_does_not(site):
+def test_data_that_is_moved_back_keeps_its_age_and_shows_a_new_start(site):
     host = MemberHost(name="m1", peer_urls=(PEERS["m1"],), data_dir=str(site / "live"))
     shutil.rmtree(site / "live/member/wal")  # its birth time cannot be set
     for path in (site, *site.rglob("*")):
         os.utime(path, (1000, 1000))
-        os.chown(path, os.geteuid(), os.getegid())
-    assert read_origin(host).placed_at == 1000
 
     (site / "live").rename(site / "aside").rename(site / "live")
 
-    assert read_origin(host).placed_at == int(site.stat().st_mtime)
+    origin = read_origin(host)
+    assert (origin.created_at, origin.started_at) == (1000, int((site / "live").stat().st_ctime))

@@ -64,6 +64,7 @@ def test_a_member_that_was_removed_by_force_may_lose_writes(pair, monkeypatch):
 
     compared = lost_with(former)
     monkeypatch.setattr(displaced_keys, "read_member_keys", fail)
+    monkeypatch.setattr(displaced_keys, "read_applied_keys", fail)
     unread = lost_with(former)
 
     assert compared["state"] == "unknown"

@@ -14,9 +14,10 @@ from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_cho
 from balsad.balsadm.survey.copies.file_selection import is_from_repair, is_placed_by_repair, worth_reading
 from balsad.balsadm.survey.copies.log_evidence import count_discarded, unapplied_writes
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
-from balsad.balsadm.survey.copies.packed import is_worth_opening
+from balsad.balsadm.survey.copies.packed import worth_opening
 from balsad.balsadm.survey.copies.relations import relate
-from balsad.balsadm.survey.copies.screen import Screening, Sign, find_sign
+from balsad.balsadm.survey.copies.screen import Screening, has_sign_of_break, may_hide_break
+from balsad.balsadm.survey.judgement import Judgement, judge
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_log_end
 from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated, ranked
@@ -36,7 +37,7 @@ def position(revision, index, voters="123"):
 
 
 def origin(days_old, **fields):
-    return DataOrigin(created_at=NOW - days_old * DAY, placed_at=NOW - days_old * DAY, **fields)
+    return DataOrigin(created_at=NOW - days_old * DAY, started_at=NOW - days_old * DAY, **fields)
 
 
 def cluster(days_old, **fields):
@@ -50,42 +51,43 @@ def file(days_old, kind=CopyKind.SNAPSHOT):
 YOUNG, RESTORED, ESTABLISHED = cluster(1), cluster(1, is_restored=True), cluster(200)
 PAST = Screening(position=position(50, 60))
 FORMER = file(2, CopyKind.UNLISTED)
+BREAK, DOUBT = "break", "doubt"
 SCREENS = {
     "own snapshot of months ago": (file(90), PAST, ESTABLISHED, None),
     "directory from before an upgrade": (file(9, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
-    "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, Sign.SET_ASIDE),
+    "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, DOUBT),
     "recent directory without a log": (
         replace(file(2, CopyKind.DIRECTORY), is_damaged=True, has_db_only=True),
         PAST,
         ESTABLISHED,
-        Sign.SET_ASIDE,
+        DOUBT,
     ),
     "a member was replaced since": (file(2), Screening(position=position(50, 60, "124")), ESTABLISHED, None),
     "removed member with nothing new": (FORMER, replace(PAST, is_last_write_kept=True), ESTABLISHED, None),
-    "backup without ssh": (file(2, CopyKind.BACKUP), PAST, replace(YOUNG, origin=None), None),
-    "higher revision": (file(0), Screening(position=position(501, 590)), YOUNG, Sign.AHEAD),
-    "higher index": (file(0), Screening(position=position(50, 601)), YOUNG, Sign.AHEAD),
+    "no host was read": (file(2), PAST, replace(YOUNG, origin=None), None),
+    "higher revision": (file(0), Screening(position=position(501, 590)), YOUNG, BREAK),
+    "higher index": (file(0), Screening(position=position(50, 601)), YOUNG, BREAK),
     "higher term": (
         file(0),
         Screening(position=replace(PAST.position, commit=60, terms=((1, 9),))),
         YOUNG,
-        Sign.AHEAD,
+        BREAK,
     ),
-    "v2 keys": (FORMER, replace(PAST, is_last_write_kept=True, has_unconfirmed_v2=True), ESTABLISHED, Sign.LEFT),
-    "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, Sign.OTHER_WRITE),
-    "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, Sign.REVISION_JUMP),
-    "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), Sign.LEFT),
+    "v2 keys": (FORMER, replace(PAST, is_last_write_kept=True, has_unconfirmed_v2=True), ESTABLISHED, DOUBT),
+    "other write": (file(0), replace(PAST, sampled=Sampled(Match.DIFFERENT)), YOUNG, BREAK),
+    "restore, whatever the times": (file(0), Screening(position=position(300, 450)), ESTABLISHED, BREAK),
+    "forced new cluster": (file(2), PAST, replace(ESTABLISHED, position=position(500, 600, "145")), BREAK),
     "member that has seen its removal": (
         FORMER,
         Screening(position=replace(position(50, 60), member_id=4, removed=frozenset("4"))),
         ESTABLISHED,
-        Sign.REMOVED,
+        DOUBT,
     ),
-    "former member": (FORMER, PAST, ESTABLISHED, Sign.LEFT),
-    "copied here since": (file(0), replace(PAST, sampled=Sampled(lacks_every_key=True)), YOUNG, Sign.REPLACED),
-    "failed lookup": (file(2), replace(PAST, has_failed_lookup=True), ESTABLISHED, Sign.UNCHECKED),
+    "former member": (FORMER, PAST, ESTABLISHED, DOUBT),
+    "copied here since": (file(0), replace(PAST, sampled=Sampled(lacks_every_key=True)), YOUNG, BREAK),
+    "failed lookup": (file(2), replace(PAST, has_failed_lookup=True), ESTABLISHED, DOUBT),
     "failed lookup of an old file": (file(90), replace(PAST, has_failed_lookup=True), ESTABLISHED, None),
-    "newer data": (file(2), PAST, YOUNG, Sign.REPLACED),
+    "newer data": (file(2), PAST, YOUNG, BREAK),
 }
 
 
@@ -93,15 +95,20 @@ SCREENS = {
 def test_a_copy_is_compared_only_after_a_sign_of_a_break(name):
     copy, screening, current, sign = SCREENS[name]
 
-    assert find_sign(copy, screening, current) is sign
+    assert has_sign_of_break(copy, screening, current) is (sign == BREAK)
+    assert sign == BREAK or may_hide_break(copy, screening, NOW) is (sign == DOUBT)
 
 
 @pytest.mark.parametrize(
-    ("days_old", "current", "is_opened"),
-    [(90, ESTABLISHED, False), (300, ESTABLISHED, False), (0, YOUNG, False), (2, YOUNG, True), (0, RESTORED, True)],
+    ("created_days", "started_days", "opened"),
+    [(200, 200, []), (200, 30, []), (200, 1, [2]), (1, 1, [2, 3, 90, 300])],
+    ids=["established", "restarted-long-ago", "moved-back", "new-data"],
 )
-def test_a_packed_snapshot_of_the_clusters_own_past_is_not_transferred(days_old, current, is_opened):
-    assert is_worth_opening(StoredFile("/etcd.gz", NOW - days_old * DAY, 10 << 20), current, 30 << 20) is is_opened
+def test_only_archives_from_before_a_recent_start_are_transferred(created_days, started_days, opened):
+    files = {StoredFile(f"/{days}.gz", NOW - days * DAY, 10 << 20): days for days in (300, 90, 3, 2, 0)}
+    current = replace(YOUNG, origin=replace(origin(created_days), started_at=NOW - started_days * DAY))
+
+    assert [files[file] for file in worth_opening(list(files), current, 30 << 20)] == opened
 
 
 def shared():
@@ -109,15 +116,19 @@ def shared():
 
 
 def related(copy, theirs, ours, current=RESTORED, screening=PAST, own_origin=None):
-    copy = replace(copy, revision=theirs.keys().revision, comparison=compare(ours.keys(), theirs.keys()))
-    return replace(copy, relation=relate(copy, screening, current, own_origin))
+    copy = replace(copy, revision=theirs.keys().revision)
+    return relate(copy, compare(ours.keys(), theirs.keys()), screening, current, own_origin)
 
 
 FORKS = {
     "an earlier state": (shared(), shared().beat(9).create("/new/", 2), Relation.CONTAINED),
     "a later state": (shared().create("/lost/", 2).beat(9), shared(), Relation.AHEAD),
-    "keys behind heartbeats": (shared().create("/lost/", 2).beat(9), shared().beat(50), Relation.DIVERGED),
-    "keys behind a bump": (shared().create("/lost/", 2), shared().fork(10**9).beat(5), Relation.DIVERGED),
+    "keys behind heartbeats": (
+        shared().create("/lost/", 2).beat(9),
+        shared().create("/new/", 1).beat(50),
+        Relation.DIVERGED,
+    ),
+    "keys behind a bump": (shared().create("/lost/", 2), shared().fork(10**9).beat(5), Relation.CONTAINED),
     "expired keys": (shared().create("/events/", 2, lease=7), shared().fork(10**9).beat(5), Relation.CONTAINED),
     "a deletion that was undone": (shared().write({b"/app/0": None}), shared(), Relation.CONTAINED),
     "that, and a lost key": (shared().write({b"/app/0": None, b"/lost": b"1"}), shared(), Relation.DIVERGED),
@@ -132,49 +143,38 @@ def test_a_file_is_related_by_its_keys(name):
     assert related(file(2), theirs, ours).relation is relation
 
 
-def test_a_directory_without_another_sign_is_missed_only_if_a_key_proves_two_histories():
-    directory, theirs = file(2, CopyKind.DIRECTORY), shared().create("/jobs/", 1)
+@pytest.mark.parametrize("name", [name for name, row in SCREENS.items() if not row[1].has_other_write])
+def test_the_reason_for_a_comparison_has_no_effect_on_its_judgement(name):
+    (copy, screening, current, _), theirs = SCREENS[name], shared().create("/jobs/", 1)
+    finished = related(copy, theirs, theirs.fork().write({b"/jobs/0": None}), current, screening)
+    forked = related(copy, theirs, shared().create("/new/", 9), current, screening)
 
-    assert not related(directory, theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED).needs_decision
-    assert related(directory, theirs, shared().create("/new/", 9), ESTABLISHED).needs_decision
-
-
-@pytest.mark.parametrize(
-    ("voters", "cluster_id", "is_doubtful"),
-    [("12", 0, False), ("124", 0, False), ("145", 0, True), ("12", 7, True)],
-    ids=["removed", "replaced", "forced", "restored"],
-)
-def test_a_key_that_was_deleted_after_a_removal_by_a_quorum_is_no_second_history(voters, cluster_id, is_doubtful):
-    current = replace(ESTABLISHED, position=replace(position(500, 600, voters), cluster_id=cluster_id))
-    screening, theirs = Screening(position=replace(PAST.position, member_id=3)), shared().create("/jobs/", 1)
-    continued = theirs.fork().write({b"/jobs/0": None})
-
-    assert related(FORMER, theirs, continued, current, screening).needs_decision is is_doubtful
-    assert related(FORMER, theirs, shared().create("/new/", 9), current, screening).needs_decision
+    assert (finished.is_possible_loss, finished.needs_decision, finished.own_keys) == (True, False, [b"/jobs/0"])
+    assert (forked.judgement, forked.needs_decision) == (Judgement.PROVEN, True)
 
 
-def test_a_snapshot_whose_lookup_has_failed_is_missed_only_if_a_key_proves_two_histories():
-    failed, theirs = replace(PAST, has_failed_lookup=True), shared().create("/jobs/", 1)
+def test_a_log_proves_a_loss_that_the_keys_leave_open():
+    comparison = compare(shared().fork(10**9).beat(5).keys(), shared().create("/jobs/", 1).keys())
 
-    assert not related(file(2), theirs, theirs.fork().write({b"/jobs/0": None}), ESTABLISHED, failed).needs_decision
-    assert related(file(2), theirs, shared().create("/new/", 9), ESTABLISHED, failed).needs_decision
+    assert judge(comparison) is Judgement.POSSIBLE
+    assert judge(comparison, has_other_write=True) is Judgement.PROVEN
+    assert judge(None) is Judgement.UNKNOWN
+
+
+def test_keys_with_a_lease_neither_raise_an_alarm_nor_rank_a_copy():
+    ours, events = shared().create("/ours/", 2), shared().create("/events/", 40, lease=7)
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", relation=Relation.CURRENT)
+
+    assert related(file(2), events, ours).judgement is Judgement.NOTHING
+    assert ranked([related(file(2), events.create("/lost/", 1), ours), current])[0] is current
 
 
 def test_v2_keys_are_missed_after_a_restore_but_not_after_their_deletion_for_an_upgrade():
     comparison = with_v2(compare(shared().keys(), shared().keys()), V2State().key_set(), shared().keys())
-    directory = replace(file(2, CopyKind.DIRECTORY), comparison=comparison)
-    screening = replace(PAST, is_last_write_kept=True, has_unconfirmed_v2=True)
+    directory = file(2, CopyKind.DIRECTORY)
 
-    assert relate(directory, screening, RESTORED) is Relation.AHEAD
-    assert relate(directory, screening, ESTABLISHED) is Relation.CONTAINED
-
-
-def test_keys_that_were_deleted_after_a_confirmed_write_are_not_missed():
-    theirs = shared().create("/jobs/", 1)
-    ours = theirs.fork().write({b"/jobs/0": None})
-
-    assert related(file(2), theirs, ours).needs_decision
-    assert not related(file(2), theirs, ours, screening=replace(PAST, is_last_write_kept=True)).needs_decision
+    assert relate(directory, comparison, replace(PAST, has_other_log=True), RESTORED).relation is Relation.AHEAD
+    assert relate(directory, comparison, PAST, ESTABLISHED).relation is Relation.CONTAINED
 
 
 @pytest.mark.parametrize(
@@ -240,9 +240,9 @@ def test_a_choice_covers_only_the_copies_that_it_was_made_against(covering, othe
 
 @pytest.mark.parametrize(("born", "created_at"), [("100", 100), ("0", 200), ("?", 200), ("W", 200)])
 def test_without_a_birth_time_the_oldest_file_bounds_the_age(born, created_at):
-    output = f"born {born}\nmodified 900\nmodified 200\nmoved 500"
+    output = f"born {born}\nmodified 900\nmodified 200\nchanged 500"
 
-    assert parse_origin(output) == DataOrigin(created_at=created_at, placed_at=500)
+    assert parse_origin(output) == DataOrigin(created_at=created_at, started_at=500)
 
 
 def test_an_earlier_repair_does_not_account_for_data_that_was_created_after_it():
@@ -275,7 +275,7 @@ def test_writes_that_a_forced_start_cuts_off_count_unlike_those_of_a_deposed_lea
 
 def test_the_last_snapshot_before_a_loss_is_read_however_many_follow_it():
     files = tuple(StoredFile(f"/backup/{time}.db", time, 20512) for time in range(9000, 0, -1))
-    emptied = DataOrigin(created_at=40, placed_at=40)
+    emptied = DataOrigin(created_at=40, started_at=40)
 
     assert [file.written_at for file in worth_reading(HostListing(snapshots=files), emptied)] == [9000, 8999, 40, 39]
 
@@ -303,3 +303,11 @@ def test_stored_choices_of_this_machine_hold_until_the_cluster_is_behind_them(tm
     assert read_choice("c1", 40) is None
     assert read_choice("c2", 50).marks == ("m",)
     assert read_choice(EXPORTED, 1000000050) == LocalChoice(at=2500.5, revision=1000000041)
+
+
+def test_the_record_of_a_rebuild_does_not_settle_recent_files_by_their_revision_alone():
+    record = parse_record('{"format": 1, "revision": 1000000041, "rebuilt_at": 1000000041, "source_revision": 41}')
+    current = replace(YOUNG, choices=Choices(rebuilt_at=record.rebuilt_at, source_revision=record.source_revision))
+    copies = (file(2), file(2, CopyKind.DIRECTORY), file(9, CopyKind.DIRECTORY), FORMER)
+
+    assert [is_declined(copy, current) for copy in copies] == [False, False, True, True]

@@ -8,6 +8,7 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import Sample
@@ -102,10 +103,10 @@ def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_i
     cluster = replace(CLUSTER, is_former_member=True, has_last_write=True)
     with_logged_write = replace(MEMBER, member_id=7, revision=51)
 
-    assert cluster.is_unconfirmed(with_logged_write)
-    assert not cluster.is_unconfirmed(replace(with_logged_write, removed=frozenset("7")))
-    assert not cluster.is_unconfirmed(replace(with_logged_write, has_own_removal=True))
-    assert not cluster.is_unconfirmed(MEMBER)
+    assert cluster.may_have_left_behind(with_logged_write)
+    assert not cluster.may_have_left_behind(replace(with_logged_write, removed=frozenset("7")))
+    assert not cluster.may_have_left_behind(replace(with_logged_write, has_own_removal=True))
+    assert not cluster.may_have_left_behind(MEMBER)
 
 
 @pytest.mark.parametrize(
@@ -125,10 +126,38 @@ def test_a_garbled_value_of_a_corrupt_member_is_no_write():
     assert corrected(CLUSTER, ours, theirs, is_corrupt=True).lacks(MEMBER) is None
 
 
-def test_no_keys_are_read_of_a_lost_member_or_of_one_whose_last_write_the_cluster_has():
+def test_no_keys_are_read_of_a_lost_member_or_of_one_whose_log_the_cluster_has():
+    with_log = replace(CLUSTER, read_log=lambda: replace(MEMBER, index=99))
+
     assert not groups_to_compare(KeptCluster(), [DataPosition(name="m1")], (), hashes_differ=False)
-    assert not groups_to_compare(replace(CLUSTER, has_last_write=True), [MEMBER], (), hashes_differ=False)
-    assert groups_to_compare(CLUSTER, [MEMBER], (), hashes_differ=False) == [[MEMBER]]
+    assert not groups_to_compare(replace(with_log, has_last_write=True), [MEMBER], (), hashes_differ=False)
+    assert groups_to_compare(with_log, [MEMBER], (), hashes_differ=False) == [[MEMBER]]
+
+
+@pytest.mark.parametrize(
+    "kept",
+    [
+        replace(CLUSTER, has_last_write=True),
+        KeptSnapshot(SnapshotMark(revision=50), [(MEMBER, Match.SAME)]),
+        KeptLog(replace(MEMBER, name="m2", checksums={}), samples={"m1": Match.SAME}),
+    ],
+    ids=["cluster", "snapshot", "survivor"],
+)
+def test_a_sample_that_matches_does_not_prove_that_no_key_is_lost(kept):
+    assert groups_to_compare(kept, [MEMBER], (), hashes_differ=False) == [[MEMBER]]
+
+
+def test_a_member_of_another_history_without_a_key_of_its_own_loses_no_key():
+    kept = corrected(replace(CLUSTER, cluster_id=2), shared().create("/new/", 3), shared())
+
+    assert (kept.losses[0].judgement, kept.lacks(MEMBER)) == (Judgement.NOTHING, None)
+    assert kept.covers_only_keys(MEMBER)
+
+
+def test_keys_that_may_have_expired_are_counted_and_need_no_consent():
+    kept = corrected(CLUSTER, shared().fork(10).beat(9), shared().create("/events/", 2, lease=7))
+
+    assert (kept.history(MEMBER), kept.losses[0].leased_count) == (Match.SAME, 2)
 
 
 def test_of_the_members_of_one_history_only_the_furthest_is_compared():

@@ -78,7 +78,7 @@ def test_a_former_member_that_cannot_be_inspected_is_reported_unless_it_is_gone(
     ids=["equal", "missing", "unknown"],
 )
 def test_the_users_of_a_copy_without_lost_keys_are_not_dropped_silently(cluster_users, notes):
-    keys, output = KeySet(5, {}, users=frozenset({"app"}), roles=frozenset()), Mock()
+    keys, output = KeySet(5, {}, users=frozenset({"app"}), roles=frozenset()), Mock(result={})
     comparison = compare(replace(keys, users=cluster_users), keys)
     copy = DataCopy(kind=CopyKind.DIRECTORY, name="/old", relation=Relation.CONTAINED, comparison=comparison)
 

@@ -59,6 +59,10 @@ def run(context: Context) -> None:
     shown = [own for own in report.facts.diagnoses if own.log_line or own.error or not own.running]
     say_diagnoses(output, shown, has_way_out=any("situation" in own.facts and own.remedy for own in report.findings))
     say_unread(output, report.facts, report.facts.unread)
+    if report.facts.are_copies_read:
+        from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
+
+        note_possible_losses(output, report.facts.copies)
     say_redundancy(context, report)
     if report.failure is not None:
         report_failure(output, report, report.findings)

@@ -7,11 +7,11 @@ from typing import Final
 
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
+from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import describe_keys, group_keys
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.copies.model import DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts
 
 _PREFIXES_MAX: Final = 20
@@ -26,8 +26,7 @@ def show_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
     else:
         _say_superseded(output, facts.copies, current)
     _note_users(output, [copy for copy in facts.copies if copy not in choices])
-    unused = (CopyKind.DIRECTORY, CopyKind.UNLISTED)
-    _note_doubts(output, [copy for copy in facts.copies if copy.kind in unused and not copy.is_settled])
+    note_possible_losses(output, facts.copies)
     for name, count in facts.discarded_writes.items():
         output.note("copy.discarded", name=name, count=count)
     for copy in facts.copies:
@@ -78,6 +77,8 @@ def _key_cells(output: Output, copy: DataCopy, side: Side | None) -> tuple[str, 
 
 def _fields(copy: DataCopy, side: Side | None) -> dict[str, object]:
     fields = {**copy.fields, "owner": copy.owner, "continued_by": copy.continued_by}
+    if copy.judgement is not None:
+        fields["judgement"] = copy.judgement.value
     if side is not None:
         groups = group_keys([*side.own, *side.own_v2])
         prefixes = [{"prefix": prefix, "count": count} for prefix, count in groups[:_PREFIXES_MAX]]
@@ -95,8 +96,6 @@ def _say_differences(output: Output, name: str, current: str, comparison: Compar
     for own, other, side in ((name, current, comparison.theirs), (current, name, comparison.ours)):
         if side.own_v2:
             output.say("copy.v2", name=own, count=len(side.own_v2), prefixes=describe_keys(side.own_v2))
-        if side.own_count and side.may_be_earlier_state:
-            output.say("copy.doubtful", name=own)
         if side.deleted:
             output.say(
                 "copy.deleted", name=own, other=other, count=len(side.deleted), prefixes=describe_keys(side.deleted)
@@ -122,19 +121,6 @@ def _note_users(output: Output, copies: Sequence[DataCopy]) -> None:
             output.note("copy.users", name=copy.name, count=count)
     if uncompared:
         output.note("copy.users-unknown", names=", ".join(uncompared))
-
-
-def _note_doubts(output: Output, unused: Sequence[DataCopy]) -> None:
-    """Name the keys that may be lost with unused data, although nothing proves it. Only the operator can know."""
-    for copy in unused:
-        if copy.relation is not Relation.CONTAINED or copy.comparison is None or copy.continued_by:
-            continue
-        theirs = copy.comparison.theirs
-        own = [*theirs.own, *theirs.own_v2]
-        if own and not may_have_only_expired_keys(theirs):
-            output.note("copy.unproven", name=copy.name, count=len(own), prefixes=describe_keys(own))
-        if copy.has_db_only:
-            output.note("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
 
 
 def _say_superseded(output: Output, copies: Sequence[DataCopy], current: str) -> None:

@@ -76,9 +76,7 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
     if copy.comparison is None or not copy.comparison.theirs.own_count:
         return {}
     theirs = copy.comparison.theirs  # the copy's side
-    # If the cluster may be a later state of the copy, these keys were lost or were deleted on purpose.
-    state = "absent" if theirs.may_be_earlier_state else "keys"
-    return {"state": state, "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
+    return {"state": "keys", "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:

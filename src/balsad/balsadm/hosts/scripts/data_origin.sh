@@ -6,10 +6,8 @@ read_origin() {
     {
         stat -L -c 'born %W' "$2"
         stat -L -c 'modified %Y' "$1/member" "$1"/member/snap/* "$2"/*.wal
-        # A rename sets only the change time of a directory. A new entry in it sets both times.
-        # Unlike chown and chmod, a rename also modifies the parent, so it was no later than the parent's time.
-        stat -L -c '%Z %Y' "$1/.." "$1" "$1/member" |
-            awk 'NR > 1 && $1 > $2 { print "moved", ($1 < parent ? $1 : parent) } { parent = $2 }'
+        # etcd writes and removes a file in them at each start. Moving them here also sets this time.
+        stat -L -c 'changed %Z' "$1" "$1/member"
         # The first election begins term 2, so only a restore writes a raft snapshot of term 1.
         stat -c 'restored %Y' "$1"/member/snap/0000000000000001-*.snap
         if [ -f "$3" ]; then printf 'record '; head -c 65536 "$3" | tr -d '\n'; fi

@@ -61,7 +61,8 @@ class Displacement:
     hosts: tuple[MemberHost, ...]
     kept: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Kept]
     """Receives those of `hosts` that still have their old data, and its positions."""
-    kept_keys: Callable[[], KeySet]
+    kept_keys: Callable[[int], KeySet]
+    """Reads the newest keys. Given a revision other than 0, a running cluster returns the keys that it had then."""
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
@@ -73,7 +74,7 @@ class Displacement:
         return cls(
             hosts=(host,),
             kept=lambda _, positions: examine_cluster(cluster, host, member_id, positions[0]),
-            kept_keys=lambda: read_cluster_keys(cluster, member_id),
+            kept_keys=lambda revision: read_cluster_keys(cluster, member_id, revision),
         )
 
 
@@ -93,8 +94,8 @@ class DataGate:
         self._was_serving = False
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
-        self._unread_divergent: list[str] = []
-        """The members whose keys the plan could not read, although they may have diverged."""
+        self._unread: list[str] = []
+        """The members whose keys the plan could not read."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())
@@ -215,7 +216,7 @@ class DataGate:
         serving = [] if are_stopped else self._serving(hosts, positions)
         keys = self._announced.keys
         if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
-            keys, self._unread_divergent = compare_displaced(
+            keys, self._unread = compare_displaced(
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
             keys += tuple(loss for loss in self._announced.keys if loss.members[0] not in names)
@@ -240,7 +241,7 @@ class DataGate:
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
             damaged=tuple(position.name for position in unread if position.fingerprint),
-            uncompared=tuple(dict.fromkeys([*uncompared, *self._unread_divergent])),
+            uncompared=tuple(dict.fromkeys([*uncompared, *(name for name in self._unread if name not in unexamined)])),
             keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),
             peer_urls=tuple(sorted({url for member in listed for url in member.peer_urls}.union(known_urls))),

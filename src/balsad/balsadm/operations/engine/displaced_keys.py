@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.history.comparison import KeySet, compare
+from balsad.balsadm.history.comparison import Comparison, KeySet, compare
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -18,23 +18,23 @@ from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
 from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_data import Kept
-from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
+from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
-from balsad.errors import RequestError
+from balsad.errors import CompactedError, RequestError
 
 
 def compare_displaced(
     cluster: ClusterClient,
     output: Output,
     kept: Kept,
-    read_kept_keys: Callable[[], KeySet],
+    read_kept_keys: Callable[[int], KeySet],
     hosts: Sequence[MemberHost],
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
 ) -> tuple[tuple[KeyLoss, ...], list[str]]:
-    """Return the lost keys, and the members whose keys could not be read although they may have diverged.
+    """Return the lost keys, and the members whose loss is unknown because their keys could not be read.
 
-    For any other member with unreadable keys, the statement rests on its log and on samples.
+    `read_kept_keys` is `Displacement.kept_keys`.
     """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
@@ -42,25 +42,52 @@ def compare_displaced(
     hashes = compare_hashes(cluster) if seems_complete else None
     may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
     losses, unread = [], []
-    for group in groups_to_compare(kept, positions, running, hashes_differ=may_diverge):
+    # A process that runs beside a majority need not have joined it, and then has no hash.
+    hashed = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
+    for group in groups_to_compare(kept, positions, hashed, hashes_differ=may_diverge):
         first, host = group[0], host_of[group[0].name]
         is_uncertain = kept.history(first) is Match.UNKNOWN or kept.may_have_left_behind(first)
         needs_log = kept.lacks(first) is not None or is_uncertain
         output.status("copy.compares", name=first.name)
         try:
-            keys = _read_if_running(cluster, host) if first in running or first.is_reported else None
+            keys = _read_if_running(cluster, host) if first in hashed or first.is_reported else None
             if keys is None:
-                keys = read_member_keys(host) if needs_log and first.has_log else read_applied_keys(host)
-            comparison = compare(read_kept_keys(), keys)  # read second, so that a running cluster is not behind
+                keys = _read_files(host, first, with_uncommitted=needs_log)
+            # The kept keys are read second, so that a running cluster is not behind.
+            comparison = compare(read_kept_keys(0), keys)
+            if comparison.theirs.may_be_earlier_state and comparison.theirs.own and kept.follows(first):
+                comparison = _compare_at_its_revision(read_kept_keys, keys) or comparison
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
             output.say("key-loss.unknown", members=members, reason=_explain(output, error))
-            if may_diverge or kept.may_have_left_behind(first):
-                unread.append(first.name)
+            if may_diverge or not predicts_lost_keys(kept, first):
+                unread += [position.name for position in group]
         else:
             is_corrupt = hashes is Match.DIFFERENT and first in running  # only proven damage explains differences away
             losses.append(describe_loss(kept, group, comparison, is_corrupt=is_corrupt))
     return tuple(losses), unread
+
+
+def _read_files(host: MemberHost, position: DataPosition, *, with_uncommitted: bool) -> KeySet:
+    """Read a member's keys. In the kept history, an uncommitted entry was either rejected, or is in the kept data."""
+    last_index = position.index if with_uncommitted else position.commit
+    adds_writes = any(index <= last_index for index in position.unapplied_indexes)
+    if not position.has_log or (position.has_db and not adds_writes):
+        try:
+            return read_applied_keys(host, position)
+        except Problem:
+            if not position.has_log:  # otherwise, the log may still rebuild a damaged db file
+                raise
+    return read_member_keys(host, position, last_index)
+
+
+def _compare_at_its_revision(read_kept_keys: Callable[[int], KeySet], keys: KeySet) -> Comparison | None:
+    """Compare with the kept data as it was at the member's revision. None unless it has had exactly these keys."""
+    with suppress(CompactedError):
+        earlier = read_kept_keys(keys.revision)
+        if earlier.entries == keys.entries:
+            return compare(earlier, keys)
+    return None
 
 
 def read_source_keys(cluster: ClusterClient, host: MemberHost) -> KeySet:
@@ -68,13 +95,15 @@ def read_source_keys(cluster: ClusterClient, host: MemberHost) -> KeySet:
     return _read_if_running(cluster, host) or read_member_keys(host)
 
 
-def read_cluster_keys(cluster: ClusterClient, except_id: int) -> KeySet:
+def read_cluster_keys(cluster: ClusterClient, except_id: int, revision: int = 0) -> KeySet:
     """The keys of the members other than `except_id`. Raises Problem, RequestError."""
     others = [member for member in cluster.probe() if except_id != member.member.ID and member.is_alive]
     if not others:
         raise Problem("no-answer", endpoints=", ".join(cluster.client.endpoints))
     best = max(others, key=lambda member: member.is_healthy)
-    return cluster.at(best.endpoint, lambda client: read_live_keys(client, has_quorum=best.is_healthy))
+    return cluster.at(
+        best.endpoint, lambda client: read_live_keys(client, has_quorum=best.is_healthy, revision=revision)
+    )
 
 
 def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
@@ -93,7 +122,13 @@ def _explain(output: Output, error: Problem | OSError | RequestError) -> str:
 
 def say_lost_keys(output: Output, loss: KeyLoss) -> None:
     own_text = "key-loss.doubtful" if loss.may_be_deleted else "key-loss.own"
-    lists = {own_text: loss.own, "key-loss.conflicts": loss.conflicts, "key-loss.deleted": loss.deleted}
+    lists = {
+        own_text: loss.permanent or loss.own,
+        "key-loss.conflicts": loss.conflicts,
+        "key-loss.deleted": loss.deleted,
+    }
     for text_id, keys in lists.items():
         if keys.count:
             output.say(text_id, member=loss.members[0], count=keys.count, prefixes=keys.summary)
+    if loss.leased_count:
+        output.say("key-loss.leased", member=loss.members[0], count=loss.leased_count)

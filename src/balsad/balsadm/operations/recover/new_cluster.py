@@ -103,7 +103,7 @@ class NewCluster(Operation[ClusterPlan]):
         return Displacement(
             hosts=self.plan.hosts,
             kept=self._source.describe,
-            kept_keys=self._source.read_keys,
+            kept_keys=lambda _revision: self._source.read_keys(),
             absent=absent,
             stops_cluster=True,
             lost_v2=self._source.lost_v2_keys,

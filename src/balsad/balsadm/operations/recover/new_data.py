@@ -126,7 +126,7 @@ def write_archives(
                 write_log(disk, cluster, files, v2_tree)
                 verify_member(disk, files, len(members))
                 # Later surveys must not report the copies that this rebuild has replaced.
-                record = SettledRecord(revision=revision, rebuilt_at=revision)
+                record = SettledRecord(revision=revision, rebuilt_at=revision, source_revision=revision - bump)
                 Path(place.member, RECORD_NAME).write_bytes(record.encode())
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error

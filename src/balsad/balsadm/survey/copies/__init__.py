@@ -18,9 +18,7 @@ Start with comparison.py, which runs the steps below, and model.py, which define
 4. Compare all keys of those copies with the current data: comparer.py
     damaged_members              salvages damaged files first
     later_states                 reuses a result for older copies of the same history
-5. Decide what the differences mean: relations.py
-    containment                  whether anything is lost
-    unrelated                    copies without a common history
+5. Judge the differences (survey/judgement.py), and order both sides: relations.py
 
 The steps read files with reading.py and servers with running_servers.py. context.py handles failed reads.
 """

@@ -138,7 +138,7 @@ def _starts_without(successor: StoredTimeline, revision: int) -> bool:
 async def screen_timeline(client: Client | None, backup: BackupCopy, current: DataPosition) -> Screening:
     """Compare a timeline's last events, its anchor, with the cluster's. `client` is None without a quorum.
 
-    The result says that the cluster has them, that it seems to have lost them (DIFFERENT), or neither.
+    The result says that the cluster has them, that it has lost them (DIFFERENT), or neither.
     """
     copy, anchor = backup.copy, backup.anchor
     position = DataPosition(name=copy.name, db_revision=copy.revision, revision=copy.revision)
@@ -147,11 +147,11 @@ async def screen_timeline(client: Client | None, backup: BackupCopy, current: Da
         difference = await compare_events(client, anchor, current.revision)
         if difference is None:
             return Screening(position=position, is_last_write_kept=True)
-        is_ahead = anchor.index > current.index or anchor.term > current.term
-        if is_ahead or difference.reason in DIVERGED:
+        if difference.reason in DIVERGED:
             return differs
-    # The cluster has shown nothing, so the backups' own record decides.
-    return differs if backup.is_end_lost else Screening(position=position)
+    if backup.is_end_lost:  # the cluster has shown nothing, so the backups' own record decides
+        return differs
+    return Screening(position=position, has_other_log=anchor.index > current.index or anchor.term > current.term)
 
 
 def read_backup_keys(settings: BackupSettings, backup: BackupCopy) -> KeySet:

@@ -20,6 +20,7 @@ from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
+from balsad.balsadm.survey.copies.given_up import was_stated_by_rebuild
 from balsad.balsadm.survey.copies.later_states import LaterStates
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
@@ -28,6 +29,7 @@ from balsad.balsadm.survey.copies.running_servers import read_server_keys
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.judgement import judge
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.case import names_of
@@ -98,13 +100,15 @@ class Comparer:
 
     def _relate_suspect(self, read: ReadCopy, screening: Screening, later_states: LaterStates) -> DataCopy:
         """Compare a suspect, unless one of the shortcuts applies."""
-        if is_settled(read.copy, self.current.data):
+        data = self.current.data
+        if is_settled(read.copy, data) or was_stated_by_rebuild(self.search, read, screening, data.choices):
             return replace(read.copy, relation=Relation.UNKNOWN, is_settled=True)
         if (later := later_states.find(read)) is not None:
             return replace(
                 read.copy,
                 continued_by=later.name,
                 comparison=later.comparison,
+                judgement=later.judgement,
                 relation=later.relation,
                 is_settled=later.is_settled,
                 is_leftover=later.is_leftover,
@@ -124,8 +128,7 @@ class Comparer:
         if isinstance(keys, Unknown) and host is not None:  # another cluster may have other users
             keys = search.or_unknown(lambda: reading.read_keys(ReadCopy(copy, host, position)))
         copy = replace(copy, revision=rival.revision, is_running=True)
-        # No logs were compared, so nothing shows that the cluster has had its v2 keys.
-        return self._relate_by_keys(copy, keys, Screening(position=position, has_unconfirmed_v2=True))
+        return self._relate_by_keys(copy, keys, Screening(position=position, serves_apart=True))
 
     def relate_backup(self, backup: BackupCopy) -> DataCopy:
         """Screen a timeline of the backups, and download it if it is a suspect."""
@@ -133,7 +136,7 @@ class Comparer:
         client = search.session.client if search.facts.has_quorum else None
         screening = search.session.call(screen_timeline(client, backup, data.position))
         is_empty = copy.revision <= 1
-        if is_empty or screen.find_sign(copy, screening, data) is None:
+        if is_empty or not screen.has_sign_of_break(copy, screening, data):
             return copy
         if is_settled(copy, data):
             return replace(copy, relation=Relation.UNKNOWN, is_settled=True)
@@ -149,13 +152,12 @@ class Comparer:
         comparison = self._compare(keys, copy_files)
         if isinstance(comparison, Unknown):
             return self._uncompared(copy, comparison, screening)
-        copy = replace(copy, comparison=comparison, is_leftover=is_leftover(copy, current_data.now))
+        copy = replace(copy, is_leftover=is_leftover(copy, current_data.now))
         origin = self.search.origin_of(copy_files.host) if copy_files is not None and copy.is_server else None
-        relation = relate(copy, screening, current_data, origin)
-        shares_no_history = not comparison.is_related
-        if shares_no_history and screen.have_peers_started_empty(screening, self.search.facts.members):
-            relation = Relation.PREDECESSOR  # the member list shows what `relate` can only infer from file times
-        return replace(copy, relation=relation, is_settled=is_settled(copy, current_data))
+        copy = relate(copy, comparison, screening, current_data, origin)
+        if not comparison.is_related and screen.have_peers_started_empty(screening, self.search.facts.members):
+            copy = replace(copy, relation=Relation.PREDECESSOR)  # `relate` can only infer that from file times
+        return replace(copy, is_settled=is_settled(copy, current_data))
 
     def _compare(self, keys: KeySet | Unknown, read: ReadCopy | None) -> Comparison | Unknown:
         """Compare a copy's keys with the current ones, and also its v2 keys if its files have any."""
@@ -175,15 +177,12 @@ class Comparer:
         return with_v2(comparison, self.current.v2_keys, v2_keys)
 
     def _uncompared(self, copy: DataCopy, unknown: Unknown, screening: Screening) -> DataCopy:
-        """Mark a copy whose keys could not be compared.
-
-        It becomes UNKNOWN, which raises an alarm. But a recent copy of a data directory, for example, is compared
-        without any evidence of a loss. Such a copy stays UNSUSPECTED, and the report names it as skipped.
-        """
-        if screen.find_sign(copy, screening, self.current.data) in screen.PRECAUTIONS:
-            self.search.report_omission(copy.name, unknown.reason)
-            return copy
-        return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)
+        """Mark a copy whose keys could not be compared. Without a sign of a break, the report only names it."""
+        copy = replace(copy, judgement=judge(None))
+        if copy.kind is CopyKind.MEMBER or screen.has_sign_of_break(copy, screening, self.current.data):
+            return replace(copy, unknown=unknown, relation=Relation.UNKNOWN)
+        self.search.report_omission(copy.name, unknown.reason)
+        return copy
 
     def _files_of(self, copy: DataCopy) -> ReadCopy | None:
         """Return what was read of a copy's files. None for a backup, or a server that was only asked."""

@@ -196,8 +196,7 @@ def with_compared_member(facts: Facts, rival: Rival, copy: DataCopy) -> Facts:
     if copy.unknown is not None:  # the plan that replaces it tries the comparison again
         unread = Unread(source="copies", about=copy.name, reason=copy.unknown.reason, is_fault=False)
         return replace(facts, unread=(*facts.unread, unread))
-    has_own_keys = copy.comparison is not None and bool(copy.comparison.theirs.own)
-    if not has_own_keys:
+    if not copy.own_keys:
         return facts
     others = (other for other in facts.copies if other.name != copy.name)
     return replace(facts, rivals=(*facts.rivals, rival), copies=(*others, copy))

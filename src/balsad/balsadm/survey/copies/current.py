@@ -177,7 +177,7 @@ def _read_current_data(
     if copy.kind is not CopyKind.MEMBER:
         return replace(data, is_member=False)
     origins = [origin for origin in on_all(hosts, search.origin_of) if origin is not None]
-    oldest = min(origins, key=lambda origin: origin.placed_at, default=None)
+    oldest = min(origins, key=lambda origin: origin.created_at, default=None)
     is_repaired = oldest is not None and _is_placed_by_repair(search, hosts, oldest)
     return replace(data, origin=oldest, choices=read_choices(copy, origins, oldest, is_placed_by_repair=is_repaired))
 

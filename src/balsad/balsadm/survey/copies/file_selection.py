@@ -1,7 +1,7 @@
 """Decides from names, times and sizes which of a host's snapshots and old data directories are read. Pure functions.
 
 The survey searches them for writes that the cluster has lost, but a host may have thousands. A `listing` has the files
-that were found on one host. An `origin` says when its member's present data was created, and when it was put in place.
+that were found on one host. An `origin` says when its member's present data was created, and when it last started.
 """
 
 from __future__ import annotations
@@ -33,13 +33,16 @@ def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
 
 
 def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
-    """Select the snapshots to read: the newest, the last ones before the member's data, and the largest.
+    """Select the snapshots to read: the newest, the last ones before the member's data and start, and the largest.
 
     The newest are not enough, because a cron job also saves an emptied cluster.
     """
-    earlier = [file for file in listing.snapshots if origin is not None and file.written_at <= origin.placed_at]
-    largest = sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
-    return list(dict.fromkeys([*_newest(listing.snapshots), *_newest(earlier), *largest]))
+    selected = _newest(listing.snapshots)
+    if origin is not None:
+        selected += _newest([file for file in listing.snapshots if file.written_at <= origin.created_at])
+        selected += [file for file in listing.snapshots if file.written_at <= origin.started_at][:1]
+    selected += sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
+    return list(dict.fromkeys(selected))
 
 
 def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:

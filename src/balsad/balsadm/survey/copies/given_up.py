@@ -2,7 +2,7 @@
 
     what has happened                        gives up                                       field of `Choices`
     the operator declined or merged a copy   that copy, by the *mark* of its content        marks
-    balsadm rebuilt the cluster              all copies below the revision of the rebuild   rebuilt_at
+    balsadm rebuilt the cluster              the copies whose keys its plan has stated      rebuilt_at
     `restore --to-file` supplied the data    the snapshots and backups up to that time      until
 
 The hosts and this machine both keep records of that. A record counts only for the data for which it was written.
@@ -12,11 +12,20 @@ An *origin* says when and how a member got its data, and includes its host's rec
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.data_origin import DataOrigin
+from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, DataCopy
+from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.positions import read_stored
+from balsad.balsadm.survey.member_files.sampled_writes import look_up_or_fail
 
 
 def read_choices(
@@ -51,15 +60,16 @@ def read_choices(
 def _choices_on_hosts(origins: Sequence[DataOrigin], revision: int) -> Choices:
     """Combine the hosts' records. One that is ahead of the cluster's revision was written for other data."""
     marks: set[str] = set()
-    rebuilds = []
+    rebuilds: dict[int, int | None] = {}
     for origin in origins:
         record = origin.record
         if record is None or record.revision > revision:
             continue
         marks.update(record.marks)
         if record.rebuilt_at is not None:
-            rebuilds.append(record.rebuilt_at)
-    return Choices(marks=frozenset(marks), rebuilt_at=max(rebuilds, default=None))
+            rebuilds[record.rebuilt_at] = record.source_revision
+    rebuilt_at, source_revision = max(rebuilds.items(), default=(None, None))
+    return Choices(marks=frozenset(marks), rebuilt_at=rebuilt_at, source_revision=source_revision)
 
 
 def _with_local_choice(choices: Choices, local: LocalChoice) -> Choices:
@@ -77,3 +87,24 @@ def _decline_until(choices: Choices, time: float, *kinds: CopyKind) -> Choices:
     for kind in kinds:
         until[kind] = max(time, until.get(kind, time))
     return replace(choices, until=until)
+
+
+def was_stated_by_rebuild(search: CopySearch, read: ReadCopy, screening: Screening, choices: Choices) -> bool:
+    """Whether a recent file is an earlier state of a rebuild's source, or of data that a plan has moved aside.
+
+    A cluster keeps running after a snapshot. But a history may have ended in a directory, so its last write must match.
+    """
+    if choices.source_revision is None or choices.rebuilt_at is None or read.copy.revision >= choices.rebuilt_at:
+        return False
+    is_snapshot = read.copy.kind is CopyKind.SNAPSHOT
+    if is_snapshot and read.copy.revision <= choices.source_revision and not screening.has_other_write:
+        return True
+    for name, host in search.hosts.items():
+        for moved in search.listings.get(name, HostListing()).moved:
+            with suppress(Problem):  # then the file is compared
+                db = f"{moved.path}/snap/db"
+                sampled = look_up_or_fail(read.sample, host, db)
+                may_precede = is_snapshot and sampled.match is not Match.DIFFERENT
+                if (may_precede or sampled.has_last_write) and read_stored(host, db).revision >= read.copy.revision:
+                    return True
+    return False

@@ -15,12 +15,12 @@ from __future__ import annotations
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.survey.copies import reading, screen
-from balsad.balsadm.survey.copies.containment import may_have_only_expired_keys
 from balsad.balsadm.survey.copies.log_evidence import is_log_continued
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
 from balsad.balsadm.survey.table.copy_order import is_leftover
 
@@ -86,7 +86,7 @@ class LaterStates:
         if read.copy.kind is CopyKind.SNAPSHOT:  # a cluster keeps running after a snapshot, and may delete any key
             return differences.may_be_earlier_state
         # A history may have ended in this directory, so a key that only it has may be lost.
-        return may_have_only_expired_keys(differences)
+        return is_earlier_state(differences)
 
 
 def _may_stand_in_for(later: DataCopy, earlier: DataCopy, now: float) -> bool:

@@ -35,6 +35,7 @@ def with_log_evidence(
     `found_logs` are those of all copies. They show which writes have reached a quorum.
     """
     position, sampled = screening.position, screening.sampled
+    screening = replace(screening, has_other_log=compare_logs(current, position) is Match.DIFFERENT)
     if has_last_request(current, position):  # then the cluster has also had its v2 writes, which no sample covers
         screening = replace(screening, has_unconfirmed_v2=False)
     if screening.is_last_write_kept:  # the sample has found its last v3 write, so only the v2 keys were in doubt

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.survey.judgement import Judgement, own_keys
+
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.history.comparison import Comparison
@@ -46,7 +48,7 @@ class Relation(Enum):
     UNSUSPECTED = auto()
     """Its keys were not compared, and nothing has suggested a lost write. Each copy starts so, and most remain so."""
     CONTAINED = auto()
-    """Its keys were compared, and show no lost write."""
+    """Its keys were compared, and prove no lost write. See `DataCopy.is_possible_loss`."""
     AHEAD = auto()
     """It has everything that the current data has, and more."""
     DIVERGED = auto()
@@ -116,6 +118,8 @@ class DataCopy(_Content):
     """
 
     relation: Relation = Relation.UNSUSPECTED
+    judgement: Judgement | None = None
+    """None unless a comparison was tried."""
     comparison: Comparison | None = None
     """In it, `ours` is the current data and `theirs` is the copy."""
     unknown: Unknown | None = None
@@ -134,6 +138,21 @@ class DataCopy(_Content):
         """Whether it has, or may have, writes that the cluster lacks, and the operator has yet to decide on them."""
         harmless = (Relation.CURRENT, Relation.UNSUSPECTED, Relation.CONTAINED, Relation.FOREIGN)
         return self.relation not in harmless and not self.is_settled
+
+    @property
+    def is_possible_loss(self) -> bool:
+        """Whether it has keys that were either lost or deleted. They are named in a note, and block nothing."""
+        return self.judgement is Judgement.POSSIBLE and not self.is_settled
+
+    @property
+    def own_keys(self) -> list[bytes]:
+        """The keys without a lease that only it has; none if it was not compared."""
+        return [] if self.comparison is None else own_keys(self.comparison.theirs)
+
+    def is_named(self, source: str) -> bool:
+        """Whether `--from SOURCE` selects it."""
+        names = {name.removesuffix("/member") for name in (self.name, self.path or self.name)}
+        return source.rstrip("/").removesuffix("/member") in names
 
     @property
     def is_server(self) -> bool:
@@ -157,7 +176,9 @@ class Choices:
     marks: frozenset[str] = frozenset()
     """The `DataCopy.mark` of each copy that was declined or merged."""
     rebuilt_at: int | None = None
-    """The revision at which balsadm has rebuilt the cluster. That gave up all copies below it."""
+    """The revision at which balsadm has rebuilt the cluster. That gave up the copies below it."""
+    source_revision: int | None = None
+    """See `SettledRecord`."""
     until: Mapping[CopyKind, float] = field(default_factory=dict)
     """For a kind of copy: all that were written up to this time are given up."""
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import posixpath
 import time
 import zlib
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -33,6 +33,8 @@ from balsad.balsadm.survey.member_files.positions import DataPosition, read_stor
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.stored_keys import (
+    read_applied_keys,
+    read_once,
     read_snapshot_keys,
     salvage_directory_keys,
     salvage_member_keys,
@@ -191,11 +193,16 @@ def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPositio
 
 def read_keys(read: ReadCopy) -> KeySet:
     """Read all keys of a copy, with its log applied; of damaged files, what is intact. Raises Problem, OSError."""
+    copy = read.copy
     if not read.db_path:
-        return salvage_member_keys(read.host).keys
+        if not copy.is_damaged and _is_db_file_enough(read):
+            with suppress(Problem):  # the log may still rebuild it
+                return read_applied_keys(read.host, read.position)
+        return salvage_member_keys(read.host, read.position).keys
+    identity = (copy.name, copy.mark, copy.written_at, read.position.end)
     if _is_db_file_enough(read):
-        return read_snapshot_keys(read.host.ssh, read.db_path)
-    return salvage_directory_keys(read.host.ssh, read.copy.path).keys
+        return read_once(identity, lambda: read_snapshot_keys(read.host.ssh, read.db_path))
+    return read_once(identity, lambda: salvage_directory_keys(read.host.ssh, copy.path).keys)
 
 
 def _is_db_file_enough(read: ReadCopy) -> bool:
@@ -222,7 +229,7 @@ def salvaged(damaged: ReadCopy) -> tuple[DataCopy, KeySet | None]:
     Returns the member with the revisions that were saved, and its keys; None in their place if nothing was saved.
     """
     try:
-        keys, result = salvage_member_keys(damaged.host)
+        keys, result = salvage_member_keys(damaged.host, damaged.position)
     except Problem as problem:
         if problem.id != "does-not-restore":
             raise

@@ -1,43 +1,51 @@
-"""What the comparison of a copy's keys with the current data means. Pure functions.
+"""Orders a compared copy and the current data, so that the better one can be advised. Pure functions.
 
-`relate` takes the first row that applies. Equal data fits both the second and the third, and must raise no alarm.
+`relate` takes the first row that applies. Keys cannot order data without a common history, so its `DataOrigin` does.
 
-    the copy                                  for example                                     relation
-    could not be compared                                                                     UNKNOWN
-    has nothing to lose (containment.py)      last night's snapshot                           CONTAINED
-    has all of the current data               the directory that an older snapshot replaced   AHEAD
-    shares some history with it               the same, once clients have created new keys    DIVERGED
-    shares none                               the data from before an empty start             see unrelated.py
-
-In a comparison, `theirs` is the copy and `ours` is the current data. A side's *own* keys are those that only it has
-created or changed.
+    the copy                         for example                                                   relation
+    proves no loss (judgement.py)    last night's snapshot                                         CONTAINED
+    has all of the current data      the directory that an older snapshot replaced                 AHEAD
+    shares some history with it      the same, once clients have created new keys                  DIVERGED
+    shares none                      what the members had before they started empty                PREDECESSOR
+                                     a server that has started empty beside the cluster            SUCCESSOR
+                                     a file beside a cluster that has had its data for a week      FOREIGN
+                                     anything else                                                 DIVERGED
 """
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.hosts.data_origin import DataOrigin
-from balsad.balsadm.survey.copies.containment import is_contained
-from balsad.balsadm.survey.copies.model import CurrentData, DataCopy, Relation
-from balsad.balsadm.survey.copies.screen import Screening
-from balsad.balsadm.survey.copies.unrelated import relate_unrelated_file, relate_unrelated_server
-from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated
+from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
+from balsad.balsadm.survey.copies.screen import Screening, contradicts, predates
+from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_old, is_outdated
 
 
-def relate(copy: DataCopy, screening: Screening, current: CurrentData, origin: DataOrigin | None = None) -> Relation:
-    """Classify a compared copy by the table above. `origin` is that of the copy's own server, if it has one."""
-    comparison = copy.comparison
-    if comparison is None:
-        return Relation.UNKNOWN
-    if is_contained(copy, comparison.theirs, screening, current):
-        return Relation.CONTAINED
-    if _has_everything(copy, comparison, current):
-        return Relation.AHEAD
-    if comparison.is_related:
-        return Relation.DIVERGED
-    if copy.is_server:
-        return relate_unrelated_server(origin, screening.position, current)
-    return relate_unrelated_file(copy, current)
+def relate(
+    copy: DataCopy, comparison: Comparison, screening: Screening, current: CurrentData, origin: DataOrigin | None = None
+) -> DataCopy:
+    """Return a copy with its judgement and its relation. `origin` is that of the copy's own server, if it has one."""
+    # v2 keys have no history to look up. A restore begins another log, and drops them all.
+    has_dropped_v2 = bool(comparison.theirs.own_v2) and screening.has_other_log and not comparison.shares_v2_keys
+    judgement = judge(comparison, has_other_write=screening.has_other_write or has_dropped_v2, is_server=copy.is_server)
+    # Even with equal keys, such a member needs new data.
+    cannot_rejoin = copy.kind is CopyKind.MEMBER and contradicts(screening, current.position)
+
+    if judgement is not Judgement.PROVEN and not cannot_rejoin:
+        relation = Relation.CONTAINED
+    elif _has_everything(copy, comparison, current):
+        relation = Relation.AHEAD
+    elif comparison.is_related:
+        relation = Relation.DIVERGED
+    elif copy.is_server:
+        relation = _relate_unrelated_server(origin, screening.position, current)
+    else:
+        relation = _relate_unrelated_file(copy, current)
+    return replace(copy, comparison=comparison, judgement=judgement, relation=relation)
 
 
 def is_settled(copy: DataCopy, current: CurrentData) -> bool:
@@ -60,7 +68,7 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
         # Such as a backup that is newer than the only survivor. This is an exception to the next rule:
         # the keys that only the survivor has were deleted before the backup was written.
         return True
-    cluster_has_own_changes = bool(ours.own_count or ours.deleted)
+    cluster_has_own_changes = bool(own_keys(ours) or ours.deleted)
     if cluster_has_own_changes:
         return False
     is_file_with_deletions = bool(theirs.deleted) and not copy.is_server
@@ -69,7 +77,7 @@ def _has_everything(copy: DataCopy, comparison: Comparison, current: CurrentData
     if ours.may_be_earlier_state:
         return True
     # There are two histories. The copy is ahead only if all differences are its own keys.
-    return theirs.own_count > 0 and not comparison.conflicts
+    return bool(own_keys(theirs)) and not comparison.conflicts
 
 
 def _is_later_state_of_survivor(copy: DataCopy, comparison: Comparison, current: CurrentData) -> bool:
@@ -78,3 +86,36 @@ def _is_later_state_of_survivor(copy: DataCopy, comparison: Comparison, current:
     if current.is_member and is_intact_server:
         return False  # each of two servers may have accepted writes of its own
     return comparison.is_related and comparison.ours.may_be_earlier_state
+
+
+def _relate_unrelated_server(origin: DataOrigin | None, position: DataPosition, current: CurrentData) -> Relation:
+    """Order two servers. The one with the younger data has replaced the other if it has recently started empty."""
+    if origin is None or current.origin is None:
+        return Relation.DIVERGED
+    if origin.created_at < current.origin.created_at:
+        if _has_started_empty(current.origin, current.position) and not has_old_data(current):
+            return Relation.PREDECESSOR
+    elif origin.created_at > current.origin.created_at:
+        if _has_started_empty(origin, position) and not is_old(origin.created_at, current.now):
+            return Relation.SUCCESSOR
+    return Relation.DIVERGED
+
+
+def _relate_unrelated_file(copy: DataCopy, current: CurrentData) -> Relation:
+    """Decide whether a file holds what the cluster had before it started empty."""
+    if has_old_data(current):  # the cluster has run for over a week without any of these keys
+        return Relation.FOREIGN
+    # A newer directory may be that of a test. A snapshot's time says nothing, because it may have been copied here.
+    if copy.kind is CopyKind.DIRECTORY and not predates(copy, current):
+        return Relation.DIVERGED
+    if current.is_member and _has_started_empty(current.origin, current.position):
+        return Relation.PREDECESSOR
+    return Relation.DIVERGED
+
+
+def _has_started_empty(origin: DataOrigin | None, position: DataPosition) -> bool:
+    """Whether nothing shows a restore. From an empty start, each revision has needed an entry of the log."""
+    if origin is None and not position.has_db:
+        return False  # neither its directory nor its db file was read, so a restore would not show
+    is_restored = origin is not None and origin.is_restored
+    return not is_restored and position.db_revision <= position.db_index + 1

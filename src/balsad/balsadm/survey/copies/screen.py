@@ -3,20 +3,18 @@
 A copy is, for example, a snapshot or an old data directory. Normally, the cluster's *current* data is a later state of
 it. A restore, a rollback or a start without data *breaks* that line, and may lose the copy's writes.
 
-    the copy                                                  `find_sign`
-    last night's snapshot, whose last write the cluster has   None: it is not compared
-    a directory at revision 120, beside a cluster at 100      AHEAD
-    a snapshot that has another write at revision 90          OTHER_WRITE
+    the copy                                                  is compared
+    last night's snapshot, whose last write the cluster has   no
+    a directory at revision 120, beside a cluster at 100      yes: that is a sign of a break
+    any other data directory of the last week                 yes: putting an older one in its place leaves no sign
 
-A sign only causes the comparison, and is no alarm. screener.py reads the evidence, and calls this for each copy.
+The screen only saves work, and its reason has no effect on the judgement. screener.py reads the evidence.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from enum import Enum, auto
-from typing import Final
 
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
@@ -25,36 +23,10 @@ from balsad.balsadm.survey.member_files.histories import (
     Sampled,
     compare_logs,
     revisions_fit_indexes,
-    was_removed_by_quorum,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
-
-
-class Sign(Enum):
-    """A reason to suspect a break, the strongest first."""
-
-    AHEAD = auto()
-    """The copy has a revision, a committed entry or a term that the current data has not reached."""
-    OTHER_WRITE = auto()
-    """A write that both still have differs, or the current log lacks an acknowledged one."""
-    REVISION_JUMP = auto()
-    """The revision has grown by more than the index, as after a restore."""
-    LEFT = auto()
-    """Its server has left without a removal, or all of its voters but one have, as after --force-new-cluster."""
-    REPLACED = auto()
-    """The members got their data after the copy was written; or their data is new, and has no sampled key."""
-    SET_ASIDE = auto()
-    """It is a recent data directory. Putting an older one in its place leaves no other sign, not even in file times."""
-    REMOVED = auto()
-    """Its server was recently removed by a quorum, as with `etcdctl member remove`."""
-    UNCHECKED = auto()
-    """It is a recent snapshot whose sampled writes could not be looked up, so a sign may have been missed."""
-
-
-PRECAUTIONS: Final = (Sign.SET_ASIDE, Sign.REMOVED, Sign.UNCHECKED)
-"""These are no evidence of a break. They raise an alarm only if the keys then prove one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +44,15 @@ class Screening:
     """Whether the current data or its log has the copy's last acknowledged write."""
     has_unconfirmed_v2: bool = False
     """Whether it may have v2 keys, and the current log does not show its last request. No sample covers them."""
+    has_other_log: bool = False
+    """Whether the current log does not continue its log. Even a restore that loses nothing causes that."""
+    serves_apart: bool = False
+    """Whether it is a running server whose writes do not reach the current data."""
+
+    @property
+    def has_other_write(self) -> bool:
+        """Whether the copy is seen to have another history, whatever its present keys show."""
+        return self.sampled.match is Match.DIFFERENT or self.has_lost_log_entry or self.serves_apart
 
     @property
     def is_cleared(self) -> bool:
@@ -79,54 +60,30 @@ class Screening:
         return self.is_last_write_kept and not self.has_unconfirmed_v2
 
 
-def find_sign(copy: DataCopy, screening: Screening, current: CurrentData) -> Sign | None:
-    """Return the strongest reason to compare a copy; None if there is none.
-
-    The order is that of `Sign`. The PRECAUTIONS must stay last: callers take them to mean that no other sign applies.
-    """
-    if sign := find_contradiction(screening, current.position):
-        return sign
-    if screening.is_cleared:  # the other signs are circumstantial
-        return None
-    is_removed = was_removed_by_quorum(screening.position, current.position.cluster_id, current.position.voters)
-    has_left = copy.kind is CopyKind.UNLISTED and not is_removed
-    if has_left or _has_lost_its_voters(screening.position, current.position):
-        return Sign.LEFT
-    if _may_have_been_replaced(copy, screening, current):
-        return Sign.REPLACED
-    return _find_precaution(copy, screening, current.now)
-
-
-def _may_have_been_replaced(copy: DataCopy, screening: Screening, current: CurrentData) -> bool:
-    """Whether the copy seems to be from before the members got their data."""
-    if predates(copy, current):
+def has_sign_of_break(copy: DataCopy, screening: Screening, current: CurrentData) -> bool:
+    """Whether anything suggests that the current data is not a later state of the copy."""
+    if contradicts(screening, current.position):
         return True
+    if screening.is_cleared:  # the other signs are circumstantial
+        return False
     # An earlier file that was copied here has a new time, so only its keys can show its age.
-    is_cluster_under_a_week_old = not has_old_data(current)
-    return is_cluster_under_a_week_old and screening.sampled.lacks_every_key
+    may_be_copied_here = screening.sampled.lacks_every_key and not has_old_data(current)
+    has_lost_voters = _has_lost_its_voters(screening.position, current.position)
+    has_left_log = screening.has_other_log and copy.kind is not CopyKind.MEMBER  # a member's log may be damaged
+    return predates(copy, current) or may_be_copied_here or has_lost_voters or has_left_log
 
 
-def _find_precaution(copy: DataCopy, screening: Screening, now: float) -> Sign | None:
-    """Return a reason to compare a copy although nothing suggests a lost write."""
-    if is_leftover(copy, now):
-        return None  # a mere precaution is not worth the transfer of a file that is over a week old
-    if copy.kind is CopyKind.DIRECTORY:
-        return Sign.SET_ASIDE
-    if copy.kind is CopyKind.UNLISTED:
-        return Sign.REMOVED
-    if copy.kind is CopyKind.SNAPSHOT and screening.has_failed_lookup:  # it has no log to make up for that
-        return Sign.UNCHECKED
-    return None
+def may_hide_break(copy: DataCopy, screening: Screening, now: float) -> bool:
+    """Whether a copy without a sign is still compared: recent data that is unused, or whose screen has failed."""
+    if screening.is_cleared or is_leftover(copy, now) or copy.kind is CopyKind.MEMBER:
+        return False
+    return copy.kind is not CopyKind.SNAPSHOT or screening.has_failed_lookup
 
 
-def find_contradiction(screening: Screening, later: DataPosition) -> Sign | None:
-    """Return a sign that cannot occur if `later` is a later state of the copy."""
+def contradicts(screening: Screening, later: DataPosition) -> bool:
+    """Whether `later` cannot have continued the copy's log."""
     position = screening.position
-    if _is_ahead(position, later):
-        return Sign.AHEAD
-    if screening.sampled.match is Match.DIFFERENT or screening.has_lost_log_entry:
-        return Sign.OTHER_WRITE
-    return None if revisions_fit_indexes(position, later) else Sign.REVISION_JUMP
+    return _is_ahead(position, later) or screening.has_other_write or not revisions_fit_indexes(position, later)
 
 
 def _is_ahead(position: DataPosition, later: DataPosition) -> bool:
@@ -156,7 +113,7 @@ def may_be_earlier_state(screening: Screening, later: DataPosition) -> bool:
     position = screening.position
     if position.has_log and later.has_log and compare_logs(position, later) is Match.DIFFERENT:
         return False
-    return find_contradiction(screening, later) is None and not _has_lost_its_voters(position, later)
+    return not contradicts(screening, later) and not _has_lost_its_voters(position, later)
 
 
 def has_last_write(screening: Screening) -> bool:
@@ -168,7 +125,7 @@ def predates(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
     if current.origin is None:  # no member's host was read
         return False
-    return copy.written_at is None or int(copy.written_at) <= current.origin.placed_at
+    return copy.written_at is None or int(copy.written_at) <= current.origin.created_at
 
 
 def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:

@@ -4,7 +4,7 @@ The survey asks this for each copy, because comparing all keys costs a transfer.
 
     1. The *sample*, the first and last few writes of the copy's db file, is looked up in the current data.
     2. Unless that shows that the current data has the copy's last write, the two Raft logs are compared.
-    3. `screen.find_sign` searches this evidence, a `Screening`, for a reason to compare all keys.
+    3. screen.py searches this evidence, a `Screening`, for a reason to compare all keys.
     4. Two exceptions follow: a mere safety copy is not compared, and a member whose peers have started empty always is.
 
 For example, the cluster has the last write of last night's snapshot, so that needs no comparison. After the restore of
@@ -21,9 +21,8 @@ from balsad.balsadm.hosts.usage import directory_may_have_v2_keys
 from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.log_evidence import with_log_evidence
-from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.copies.screen import Screening, Sign
+from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.log_tail import may_have_writes_after
@@ -38,20 +37,21 @@ class Screener:
     def find_suspicion(self, read: ReadCopy) -> Screening | None:
         """Return the evidence on a copy whose keys must all be compared; None if nothing calls for that."""
         screening = self._read_evidence(read)
-        reason = screen.find_sign(read.copy, screening, self._current.data)
-        if reason is not None and not self._is_harmless_directory(read, reason):
+        data = self._current.data
+        if screen.has_sign_of_break(read.copy, screening, data):
             return screening
         if screen.have_peers_started_empty(screening, self._search.facts.members):
             return screening  # the other members have lost their data, and formed a new cluster without this one
+        if screen.may_hide_break(read.copy, screening, data.now) and not self._is_safety_copy(read):
+            return screening
         return None
 
-    def _is_harmless_directory(self, read: ReadCopy, reason: Sign) -> bool:
-        """Whether it is a mere safety copy, as from `cp -a member member.bak`, that need not be transferred.
+    def _is_safety_copy(self, read: ReadCopy) -> bool:
+        """Whether it is a directory, as from `cp -a member member.bak`, that need not be transferred.
 
         Only a few pages of its db file and the end of its log are read. Any doubt causes the full comparison.
         """
-        is_merely_recent = reason is Sign.SET_ASIDE  # returned only if nothing suggests a loss
-        if is_merely_recent and read.has_unread_log:
+        if read.has_unread_log:
             with self._search.skipping(read.copy.name):
                 return self._cluster_has_its_later_keys(read) and not _may_have_keys_outside_db(read)
         return False  # also after a failed read, which proves nothing
@@ -91,13 +91,13 @@ class Screener:
         )
 
     def _lacks_surviving_put(self, read: ReadCopy) -> bool:
-        """Whether it is a recent snapshot that lacks a put which the current data had at its revision. Raises Problem.
+        """Whether it is a recent copy that lacks a put which the current data had at its revision. Raises Problem.
 
-        After a rollback of all disks and a compaction, this reverse lookup can be the only sign of two histories.
+        After a rollback of disks and a compaction, this reverse lookup can be the only sign of two histories.
 
         For example, the cluster still has /a from revision 40. A snapshot of its history at revision 50 has it too.
         """
-        if read.copy.kind is not CopyKind.SNAPSHOT or is_leftover(read.copy, self._current.data.now):
+        if not read.sample.writes or is_leftover(read.copy, self._current.data.now):
             return False
         return is_seen_to_lack(self._current.surviving_puts(read.position.db_revision), read.host, read.db_path)
 

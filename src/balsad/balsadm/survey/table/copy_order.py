@@ -15,6 +15,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
+from balsad.balsadm.survey.judgement import own_keys
 
 _OLD_S: Final = 7 * 86400
 
@@ -51,7 +52,10 @@ def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     if is_declined_individually and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
     if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:
-        return True  # a rebuild raises the revision above that of all copies which it gives up
+        # A plan says nothing about files, so `was_stated_by_rebuild` checks the content of recent ones.
+        is_recent_file = copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY) and not is_leftover(copy, current.now)
+        if choices.source_revision is None or not is_recent_file:
+            return True
     declined_until = choices.until.get(copy.kind)  # covers all copies of this kind up to that time
     if declined_until is None or not copy.written_at:
         return False
@@ -75,7 +79,7 @@ class _Merit(NamedTuple):
     is_recent: bool
     """False for an old file of another history. After an outage has replaced the members' data, it is not outdated."""
     gained_keys: int
-    """The keys that only this copy has, minus those that only the current data has; 0 if not compared."""
+    """The keys without a lease that only it has, minus those that only the current data has; 0 if not compared."""
     is_current_history: bool
     """With as many keys on both sides, the current data stays."""
     is_end_of_its_history: bool
@@ -112,7 +116,7 @@ def _gain(copy: DataCopy) -> int:
     """How many more keys are kept with this copy than with the current data."""
     if copy.comparison is None:
         return 0
-    gain = copy.comparison.theirs.own_count - copy.comparison.ours.own_count
+    gain = len(copy.own_keys) - len(own_keys(copy.comparison.ours))
     # Within one history, the earlier state has only the keys that were deleted later. Those are no gain.
     if copy.relation is Relation.AHEAD:
         return max(gain, 0)

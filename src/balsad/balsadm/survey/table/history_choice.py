@@ -168,6 +168,8 @@ def _is_ours_better(facts: Facts, ours: DataCopy, theirs: DataCopy) -> bool:
     """Whether to advise keeping the current data."""
     if theirs.comparison is None:
         return True  # nothing replaces the current data without a comparison
+    if facts.has_quorum and not theirs.is_server and theirs.comparison.theirs.deleted:
+        return True  # the cluster may have been restored to undo these deletions
 
     # An unrelated cluster may have taken over a member's address. However many keys it has, they are not ours.
     is_unrelated = not theirs.comparison.is_related and theirs.relation is Relation.DIVERGED

@@ -48,14 +48,13 @@ def _competes(case: Case, copy: DataCopy) -> bool:
 
 
 def _is_chosen_after_all(case: Case, copy: DataCopy) -> bool:
-    """Whether `--from` names a file that was merged or declined.
+    """Whether `--from` decides on a copy that needs no decision: a possible loss, or a merged or declined file.
 
-    A rebuild clears the marks, so repeating the command does not restore the file a second time.
+    A rebuild does not mark its source, so repeating the command does not restore the file a second time.
     """
-    if not case.answers.source or not copy.is_marked or copy.is_server:
-        return False
-    names = {name.removesuffix("/member") for name in (copy.name, copy.path)}
-    return case.answers.source.rstrip("/").removesuffix("/member") in names
+    if copy.is_named(case.answers.source):
+        return copy.kind is not CopyKind.MEMBER and (copy.is_possible_loss or (copy.is_marked and not copy.is_server))
+    return copy.is_possible_loss and not copy.is_server and case.answers.source in names_of(case.facts.members)
 
 
 def _failed_comparison_order(copy: DataCopy) -> int:

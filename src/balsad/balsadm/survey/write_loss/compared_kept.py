@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
@@ -42,9 +43,9 @@ class ComparedKept(Kept):
             return estimated
         if compared.is_other_history:
             return Match.DIFFERENT
-        if compared.may_be_deleted:  # only the member has /jobs/0: that key is lost, or a client has deleted it
-            return Match.UNKNOWN
-        if compared.conflicts.count and self.estimate.may_have_left_behind(position):
+        if compared.may_be_deleted and compared.judgement is not Judgement.NOTHING:
+            return Match.UNKNOWN  # only the member has /jobs/0: that key is lost, or a client has deleted it
+        if _has_listed_keys(compared) and self.estimate.may_have_left_behind(position):
             return Match.UNKNOWN  # a lost value that was overwritten looks like an earlier version of its key
         if self._are_all_writes_accounted_for(position, compared):
             return Match.SAME
@@ -63,11 +64,11 @@ class ComparedKept(Kept):
         compared, estimated = self._comparison_of(position), self.estimate.lacks(position)
         if compared is None:
             return estimated
-        if is_proven_loss(estimated):  # a proof, which keys cannot overrule
-            return estimated
-        if compared.is_other_history:
+        if is_proven_loss(estimated):
+            return None if self._has_lost_no_key(position) else estimated
+        if compared.is_other_history or (estimated is None and compared.judgement is Judgement.PROVEN):
             return whole_history(position)
-        if _looks_like_earlier_state(position, compared):
+        if _looks_like_earlier_state(position, compared) and compared.judgement is not Judgement.PROVEN:
             return _without_revisions(estimated)
         return estimated
 
@@ -77,6 +78,19 @@ class ComparedKept(Kept):
         if compared is not None and compared.is_other_history:
             return False
         return self.estimate.follows(position)
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        """Whether `lacks` may omit changes to users, roles and leases. A lost entry without a key may be one."""
+        has_lost_other_entries = is_proven_loss(self.estimate.lacks(position)) and self._has_lost_no_key(position)
+        return has_lost_other_entries or self.estimate.covers_only_keys(position)
+
+    def _has_lost_no_key(self, position: DataPosition) -> bool:
+        """Whether the kept data has every key of a member of another history, exactly as it is."""
+        compared = self._comparison_of(position)
+        if compared is None or position.is_reported or self.estimate.history(position) is not Match.DIFFERENT:
+            return False
+        has_nothing = compared.judgement is Judgement.NOTHING and not _has_listed_keys(compared)
+        return has_nothing and _looks_like_earlier_state(position, compared)
 
     # ---- the keys change none of these answers
 
@@ -89,8 +103,9 @@ class ComparedKept(Kept):
     def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
         return self.estimate.witnesses(positions)
 
-    def covers_only_keys(self, position: DataPosition) -> bool:
-        return self.estimate.covers_only_keys(position)
+
+def _has_listed_keys(compared: KeyLoss) -> bool:
+    return compared.own.count + compared.conflicts.count > 0
 
 
 def _without_revisions(loss: Loss | None) -> Loss | None:

@@ -2,7 +2,13 @@
 
 A repair discards the data of some members, and continues with the *kept data*: a snapshot, one member's data or the
 running cluster. The planner already has an `estimate` of each member's loss, from logs and a few sampled writes.
-Comparing all keys is exact, but transfers the member's data, so it is done as rarely as possible.
+Comparing all keys is exact, but transfers the member's data, so it is left out after another proof that no key is lost:
+
+    the member has no data
+    it serves, and has the same hash as the kept data
+    its log is a prefix of the kept one, and nothing else differs
+
+A sample that matches, or a similar revision, is no proof.
 
 For example, a restore discards three members whose logs agree, and end at the indexes 61, 60 and 60. The first has all
 writes of the others. They form one *group*, of which only the first is read.
@@ -27,7 +33,7 @@ def groups_to_compare(
 
     The first member of a group has the writes of the others, so only its keys are read.
 
-    `serving` are the members that have a quorum. `hashes_differ` says that HashKV has not shown them to be equal.
+    `serving` have each served a linearizable read. `hashes_differ` says that HashKV has not shown them to be equal.
     """
     groups: list[list[DataPosition]] = []
     # The newest log comes first, so that it leads its group. `_is_covered_by` relies on this order.
@@ -45,14 +51,11 @@ def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[
     """Whether the estimate says that the member loses keys, or is uncertain about that."""
     if predicts_lost_keys(estimate, position):
         return True
-    if _serves_with_kept_data(estimate, position, serving):
+    if position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME:
         return False  # its hash would show a difference
-    return estimate.is_unconfirmed(position)
-
-
-def _serves_with_kept_data(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
-    """Whether the member serves, the kept data gets its new writes, and both have one history."""
-    return position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME
+    if position.is_reported:
+        return position in serving  # the files of a running pod cannot be read
+    return not estimate.is_conclusive(position)
 
 
 def _add_to_group(estimate: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
@@ -66,9 +69,9 @@ def _add_to_group(estimate: Kept, position: DataPosition, groups: list[list[Data
 
 def _is_covered_by(estimate: Kept, position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    both_lose_keys = predicts_lost_keys(estimate, position) and predicts_lost_keys(estimate, later)
+    have_same_estimate = predicts_lost_keys(estimate, position) == predicts_lost_keys(estimate, later)
     has_intact_db = not later.db_reason
-    return both_lose_keys and has_intact_db and _have_one_history(position, later)
+    return have_same_estimate and has_intact_db and _have_one_history(position, later)
 
 
 def _have_one_history(position: DataPosition, later: DataPosition) -> bool:

@@ -1,4 +1,4 @@
-"""`KeptCluster`: what is lost with one member that is removed from a running cluster, or replaced. It reads nothing.
+"""`KeptCluster`: what is lost with one member that is removed from a running cluster, or replaced.
 
 Usually nothing is, because a quorum has each acknowledged write. The exception is a member that has served on its own,
 for example after --force-new-cluster. `Kept` describes the methods. The *samples* are the first and last few writes of
@@ -7,10 +7,10 @@ the member's db file, which were looked up in the cluster. In the table, the fir
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.survey.member_files.histories import Match, was_removed_by_quorum
+from balsad.balsadm.survey.member_files.histories import Match, compare_logs, was_removed_by_quorum
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.loss_size import whole_history
@@ -43,6 +43,8 @@ class KeptCluster(Kept):
     """Whether they have the last write of that file."""
     is_former_member: bool = False
     """Whether its files belong to a member that they had removed before this operation."""
+    read_log: Callable[[], DataPosition | None] = lambda: None
+    """Transfers the log of one of them, or returns None. Only a plan calls it."""
 
     def may_have_left_behind(self, position: DataPosition) -> bool:
         """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
@@ -54,15 +56,16 @@ class KeptCluster(Kept):
             return False
         return position.has_writes and not (self.has_last_write and position.has_exact_revision)
 
-    def is_unconfirmed(self, position: DataPosition) -> bool:
-        """Whether this estimate must be checked by comparing all of the member's keys."""
-        if self.may_have_left_behind(position):
-            return True
-        if self.has_last_write:
-            return False  # then the cluster has also had the earlier writes
-        if position.is_reported:
-            return False  # a running pod, whose files yield no samples
-        return position.has_applied_writes
+    def is_conclusive(self, position: DataPosition) -> bool:
+        # Members that were restored from different snapshots share a log, so a readable db file must agree too.
+        is_db_accounted_for = self.has_last_write or not position.has_db or bool(position.db_reason)
+        if not is_db_accounted_for or not position.has_log or self.may_have_left_behind(position):
+            return False
+        log = self.read_log()
+        match = Match.UNKNOWN if log is None else compare_logs(log, position)
+        if not position.has_db and position.begins > 0:  # it has no data, because its log cannot be applied
+            return match is not Match.DIFFERENT
+        return match is Match.SAME and not position.is_log_truncated
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:

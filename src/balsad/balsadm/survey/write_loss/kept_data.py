@@ -48,9 +48,9 @@ class Kept(ABC):
         """Whether it is made of this member's data."""
         return False
 
-    def is_unconfirmed(self, position: DataPosition) -> bool:
-        """Whether only a comparison of all keys can show that it has the writes in the member's db file."""
-        return self.history(position) is not Match.SAME
+    def is_conclusive(self, position: DataPosition) -> bool:
+        """Whether no keys need be compared: the member has no db file, or its log is a prefix of the kept one."""
+        return not position.has_known_revision
 
     def may_have_left_behind(self, position: DataPosition) -> bool:
         """Whether it may have continued without the member's last writes, even if the member looks merely behind."""

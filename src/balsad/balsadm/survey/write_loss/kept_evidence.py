@@ -17,13 +17,16 @@ import zlib
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import cycle
 
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, on_all, visiting
 from balsad.balsadm.survey.member_files.auth_and_leases import read_state
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
@@ -49,16 +52,12 @@ def with_samples(
 ) -> KeptLog:
     """Add what the source has of each member's sample. `compare` looks up a sample in the source's db file.
 
-    A member is *confirmed* if its sample gives no reason to compare all its keys, which would cost a transfer.
+    A member is *confirmed* if it shares the source's log, and its sample gives no reason to compare all its keys.
     """
     verdicts, confirmed = {}, set()
     for host, position in zip(hosts, positions, strict=True):
         if kept.needs_samples(position):
-            # The logs leave its history open, so the sample must prove it.
-            lookup = compare(read_sample(host))
-            verdicts[position.name] = lookup.match
-            if lookup.has_last_write:
-                confirmed.add(position.name)
+            verdicts[position.name] = compare(read_sample(host)).match  # the logs leave its history open
         elif position.has_applied_writes and not kept.is_source(position):
             # The logs already show what it loses. The sample only checks that its db file fits them.
             sample = read_sample(host)
@@ -191,7 +190,21 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
         return kept  # samples could not change that
     endpoints = [member.endpoint for member in alive if member.revision == revision]
     sampled = _compare_with_cluster(cluster, sample.until(revision), endpoints)
-    return replace(kept, samples=sampled.match, has_last_write=sampled.has_last_write)
+    read_log = partial(_read_kept_log, cluster, max(alive, key=lambda member: member.is_healthy))
+    return replace(kept, samples=sampled.match, has_last_write=sampled.has_last_write, read_log=read_log)
+
+
+def _read_kept_log(cluster: ClusterClient, member: MemberStatus) -> DataPosition | None:
+    """Read the log of a remaining member, without a prompt. None for a pod, or without access to its host."""
+    connection = cluster.session.connection
+    if connection.statefulset is None:
+        known = KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs))
+        with suppress(Problem, OSError), visiting(DISK_WORK_S):
+            host = inspect_installation(known, connection.host_settings(member.name)).host
+            log = read_positions([host])[0] if host.data_dir else None
+            if log is not None and log.member_id == member.member.ID:
+                return log
+    return None
 
 
 def _compare_with_cluster(cluster: ClusterClient, sample: Sample, endpoints: Sequence[str]) -> Sampled:

@@ -51,21 +51,16 @@ class KeptLog(Kept):
     samples: Mapping[str, Match] = field(default_factory=dict)
     """By name, whether the source has a member's sampled writes. Set if it `needs_samples`, or they are unreadable."""
     confirmed: frozenset[str] = frozenset()
-    """The names of the members whose samples give no reason to compare all their keys."""
+    """The names of the members whose logs and samples agree with the source."""
 
     def is_source(self, position: DataPosition) -> bool:
         return position.name == self.source.name
 
-    def is_unconfirmed(self, position: DataPosition) -> bool:
-        """Whether this estimate must be checked by comparing all of the member's keys."""
+    def is_conclusive(self, position: DataPosition) -> bool:
         if not position.has_applied_writes:
-            return False  # its db file has no key to lose
-        if self._are_files_in_use(position):
-            return False  # files in use yield no samples
-        if position.name in self.confirmed:
-            # A member can have the source's log and yet more keys. Its revision is then too high for its index.
-            return not revisions_fit_indexes(position, self.source)
-        return True
+            return True  # it has only its log, which `lacks` compares
+        # A member can have the source's log and yet more keys. Its revision is then too high for its index.
+        return position.name in self.confirmed and revisions_fit_indexes(position, self.source)
 
     def _are_files_in_use(self, position: DataPosition) -> bool:
         """Whether the member or the source is a running pod, which only reports its position."""

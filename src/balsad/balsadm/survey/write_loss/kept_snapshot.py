@@ -43,10 +43,6 @@ class KeptSnapshot(Kept):
         """Whether the snapshot was salvaged from this member without a loss."""
         return self.mark.has_all_of(position)
 
-    def is_unconfirmed(self, position: DataPosition) -> bool:
-        """Whether this estimate must be checked by comparing all of the member's keys."""
-        return position.has_known_revision and self.history(position) is not Match.SAME
-
     def history(self, position: DataPosition) -> Match:
         """Decide by whether the member has the snapshot's last write, unless it merely lags.
 

@@ -4,39 +4,20 @@ A repair discards a member's data, and keeps other data. In their comparison, `t
 kept data. The `estimate` is what logs and a few sampled writes had shown before.
 
 The plan always lists the member's *own* keys, which only it has created or changed. Other differences may be harmless:
-a member that was stopped yesterday has old values. So they are listed only with a `_Proof` that a write is lost:
-
-    proof      keys that both sides have changed   keys that the member has deleted
-    KEYS       listed                              listed
-    ESTIMATE   listed
-    NONE
+a member that was stopped yesterday has old values. So they are listed only if a write is, or may be, lost.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
-from enum import Enum, auto
-from typing import Final
 
 from balsad.balsadm.history.comparison import Comparison, Side
-from balsad.balsadm.history.key_groups import describe_keys
 from balsad.balsadm.history.lost_objects import find_lost_objects
+from balsad.balsadm.survey.judgement import judge, own_keys
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind
-
-_NAMES_MAX: Final = 1000
-
-
-class _Proof(Enum):
-    """What shows that the member has, or may have, a write which the kept data has never had."""
-
-    KEYS = auto()
-    ESTIMATE = auto()
-    """For example, two histories have only rewritten the same keys, so the shorter one seems merely behind."""
-    NONE = auto()
 
 
 def describe_loss(
@@ -48,40 +29,23 @@ def describe_loss(
     `is_corrupt` says that the member runs in the kept cluster, whose hashes differ.
     """
     member, theirs = group[0], comparison.theirs
-    shares_history = comparison.common is not None
-    has_own_key_without_lease = len(theirs.own) > len(theirs.leased)
-    own_keys_only = KeyLoss(
+    has_other_write = is_proven_loss(estimate.lacks(member))
+    is_proven_by_keys = _keys_prove_lost_writes(estimate, member, theirs, is_corrupt=is_corrupt)
+    may_lose_values = is_proven_by_keys or has_other_write or estimate.may_have_left_behind(member)
+    permanent = own_keys(theirs)
+    return KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
-        own=_list_keys(theirs.own),
-        conflicts=_list_keys(()),
-        deleted=_list_keys(()),
-        is_other_history=False,
+        judgement=judge(comparison, has_other_write=has_other_write, is_server=is_proven_by_keys),
+        own=KeyList.of(theirs.own),
+        permanent=KeyList.of(permanent),
+        conflicts=KeyList.of(comparison.conflicts if may_lose_values else ()),
+        deleted=KeyList.of(_deleted_keys(estimate, member, comparison) if is_proven_by_keys else ()),
+        is_other_history=is_proven_by_keys and _are_writes_of_other_history(estimate, member, comparison),
         may_be_earlier_state=theirs.may_be_earlier_state,
-        can_be_merged=shares_history and has_own_key_without_lease,
+        can_be_merged=comparison.common is not None and bool(permanent),
         objects=find_lost_objects(theirs),
     )
-    match _find_proof(estimate, member, theirs, is_corrupt=is_corrupt):
-        case _Proof.KEYS:
-            return replace(
-                own_keys_only,
-                conflicts=_list_keys(comparison.conflicts),
-                deleted=_list_keys(_deleted_keys(estimate, member, comparison)),
-                is_other_history=_are_writes_of_other_history(estimate, member, comparison),
-            )
-        case _Proof.ESTIMATE:
-            return replace(own_keys_only, conflicts=_list_keys(comparison.conflicts))
-        case _Proof.NONE:
-            return own_keys_only
-
-
-def _find_proof(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> _Proof:
-    """Ask the keys first, and then the estimate."""
-    if _keys_prove_lost_writes(estimate, member, theirs, is_corrupt=is_corrupt):
-        return _Proof.KEYS
-    if is_proven_loss(estimate.lacks(member)) or estimate.may_have_left_behind(member):
-        return _Proof.ESTIMATE
-    return _Proof.NONE
 
 
 def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
@@ -121,8 +85,3 @@ def predicts_lost_keys(estimate: Kept, position: DataPosition) -> bool:
 def is_proven_loss(loss: Loss | None) -> bool:
     """Whether an estimate has seen lost log entries or another history. A count of revisions may be only a bound."""
     return loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)
-
-
-def _list_keys(keys: Sequence[bytes]) -> KeyList:
-    names = tuple(key.decode(errors="backslashreplace") for key in keys[:_NAMES_MAX])
-    return KeyList(count=len(keys), summary=describe_keys(keys), names=names)

@@ -6,13 +6,18 @@ and refuses if that goes `beyond` the first: for example, if revisions 101 to 12
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from enum import StrEnum
-from typing import Any
+from typing import Any, Final
 
 from balsad.balsadm.base.plain import STORED_AS
+from balsad.balsadm.history.key_groups import describe_keys
 from balsad.balsadm.history.lost_objects import LostObjects
+from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
+
+_NAMES_MAX: Final = 1000
 
 
 class LossKind(StrEnum):
@@ -97,6 +102,11 @@ class KeyList:
     names: tuple[str, ...]
     """The first keys in their order."""
 
+    @classmethod
+    def of(cls, keys: Sequence[bytes]) -> KeyList:
+        names = tuple(key.decode(errors="backslashreplace") for key in keys[:_NAMES_MAX])
+        return cls(count=len(keys), summary=describe_keys(keys), names=names)
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyLoss:
@@ -118,17 +128,30 @@ class KeyLoss:
     """Whether the member may be just an earlier state of the kept data."""
     can_be_merged: bool
     """Whether it shares some history with the kept data, and has own keys without a lease."""
+    judgement: Judgement | None = None
+    """None in the journals of earlier releases, as is `permanent`."""
+    permanent: KeyList | None = None
+    """Those of `own` that have no lease."""
     objects: LostObjects | None = None
     """Set for Kubernetes' data, of which no merge is advised."""
 
     @property
     def may_be_deleted(self) -> bool:
         """Whether its own keys are either lost, or were deleted later."""
-        return self.may_be_earlier_state and self.own.count > 0
+        return self.may_be_earlier_state and self.own.count > 0 and self.judgement is not Judgement.PROVEN
+
+    @property
+    def leased_count(self) -> int:
+        return self.own.count - (self.permanent or self.own).count
 
     def as_result(self) -> dict[str, Any]:
         lists = {"own": asdict(self.own), "conflicts": asdict(self.conflicts), "deleted": asdict(self.deleted)}
-        return {"members": list(self.members), **lists, "may_be_deleted": self.may_be_deleted}
+        return {
+            "members": list(self.members),
+            **lists,
+            "may_be_deleted": self.may_be_deleted,
+            "judgement": self.judgement,
+        }
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -105,6 +105,7 @@ TEXTS: Final[dict[str, str]] = {
     "state-loss.uncompared": "The users, roles and leases of {members} were not compared with the source. Changes to them that the source lacks are lost.",
     "key-loss.own": "Lost keys: only {member} has the present values of {count} key(s): {prefixes}.",
     "key-loss.doubtful": "Only {member} has {count} key(s), which are lost unless they were deleted later: {prefixes}.",
+    "key-loss.leased": "Only {member} still has {count} key(s) with a lease, which are not kept.",
     "key-loss.conflicts": "{count} key(s) that both sides may have changed lose any changes of {member}: {prefixes}.",
     "key-loss.deleted": "{count} key(s) that {member} has deleted return: {prefixes}.",
     "key-loss.unknown": "The keys of {members} could not be compared with the data that is kept: {reason}.",

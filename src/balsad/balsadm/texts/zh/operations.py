@@ -105,6 +105,7 @@ TEXTS: Final[dict[str, str]] = {
     "state-loss.uncompared": "{members} 的用户、角色和租约未与数据源比较。数据源中没有的相关更改将会丢失。",
     "key-loss.own": "将丢失的键：{count} 个键的当前值仅存在于 {member}：{prefixes}。",
     "key-loss.doubtful": "{count} 个键仅存在于 {member}，除非它们是后来被删除的，否则将会丢失：{prefixes}。",
+    "key-loss.leased": "仅 {member} 仍有 {count} 个带租约的键，这些键不会保留。",
     "key-loss.conflicts": "双方可能都修改过的 {count} 个键将丢失 {member} 上的修改：{prefixes}。",
     "key-loss.deleted": "{member} 已删除的 {count} 个键会重新出现：{prefixes}。",
     "key-loss.unknown": "无法将 {members} 的键与保留的数据比较：{reason}。",
