@@ -71,6 +71,10 @@ class Console:
         self.flush()
         self._write_stderr(text, end=b"")
 
+    def error_from_thread(self, text: str) -> None:
+        """A line on standard error. It leaves the buffer to the main thread."""
+        self._write_stderr(text)
+
     def _write_stderr(self, text: str, end: bytes = b"\n") -> None:
         try:
             _write_all(self._error_fd, bytes_of(text) + end)

@@ -11,6 +11,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+from balsad.balsadm.texts import Texts
 from tests.kit.pods.cluster import BALSADM, HELPER_IMAGE, pod_cluster
 from tests.kit.pods.kubernetes import kubectl
 from tests.kit.processes.failures import json_output
@@ -133,7 +134,7 @@ def quota(cluster):
     with suppress(RequestFailed):
         for _ in range(1000):
             cluster.oracle.call(cluster.oracle.addresses()[0], "kv/put", key=encode("app/a"), value=encode("x" * 10**5))
-    assert "recover space" in recover(cluster)
+    assert Texts("en")("repair.recover space") in recover(cluster)
 
 
 def scaled_to_one(cluster):

@@ -40,7 +40,7 @@ class Screen:
         """Show the plan with these steps, which are `Note`s, and agree to it."""
         self.output.show_plan([step.written(self.texts) for step in steps])
         if {"--yes", "--dry-run"}.isdisjoint(self._command.split()):
-            self.lines.append(f"{self.texts('plan.type-yes')} yes")
+            self.lines += [self.texts("plan.type-yes"), "> yes"]
         return self
 
     def check(self, rows_max=ONE_SCREEN):

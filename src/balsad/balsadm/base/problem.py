@@ -43,6 +43,20 @@ class Problem(Exception):
         return self
 
 
+class ConsentMissing(Problem):
+    """The plan was shown, and only the operator's consent is missing."""
+
+
+class PlanChanged(Problem):
+    def __init__(self) -> None:
+        super().__init__("plan-changed", code=REFUSED)
+
+
+class UserWanted(Problem):
+    def __init__(self, reason: object) -> None:
+        super().__init__("user-wanted", code=USAGE, reason=reason)
+
+
 def unknown(id: str, name: str, known: Collection[str], **facts: object) -> Problem:
     """The problem for an unknown name: `ID-near` with the closest valid name, or `ID` with all of them."""
     import difflib

@@ -19,6 +19,8 @@ class Timing:
     poll_s: float = 0.25
     quiet_s: float = 3.0
     """How long a wait lasts before it is announced."""
+    log_quiet_s: float = 10.0
+    """How long a step or a wait lasts before it gets a line in a log."""
     settle_s: float = 15.0
     """How long a check waits for an election or a reconnect to finish."""
     crash_s: float = 5.0

@@ -10,7 +10,7 @@ from contextlib import suppress
 from importlib import import_module
 from typing import Final
 
-from balsad.balsadm.base.problem import FAILED, PARTLY, USAGE, Problem
+from balsad.balsadm.base.problem import FAILED, PARTLY, USAGE, Problem, UserWanted
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.etcdctl_names import redirect
 from balsad.balsadm.cli.help import print_help
@@ -80,6 +80,7 @@ def _run_subcommand(context: Context) -> int:
     except Exit as ended:  # standard output cannot be written, which has been reported
         return ended.status
     finally:
+        context.output.end_progress()
         context.session.release_routes()
     if sys.orig_argv[1:4] == _CHILD_OF_OLD_GUARD and context.output.format == "json":
         from balsad.balsadm.guard.upgrade import adapt_for_old_guard
@@ -120,7 +121,7 @@ def _call(context: Context, function: Callable[[Context], None]) -> None:
     except (Problem, RequestError) as error:
         problem = context.session.problem_of(error)
         is_unchanged = problem.code == USAGE and not context.output.result.get("repair")
-        if problem.id == "user-wanted" and is_unchanged and context.session.ask_for_login():
+        if isinstance(problem, UserWanted) and is_unchanged and context.session.ask_for_login():
             function(context)
             return
         from balsad.balsadm.invocation.privileges import with_sudo_advice

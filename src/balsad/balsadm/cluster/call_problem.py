@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem, UserWanted
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.errors import RequestError
 
@@ -32,7 +32,7 @@ def problem_of_call(error: RequestError, asked: Sequence[str], user: str) -> Pro
             return Problem("unreachable", code=USAGE, endpoints=endpoints, reason=reason)
         return UnreachableError("unreachable", endpoints=endpoints, reason=reason)
     if not user and any(phrase in error.text for phrase in _USER_WANTED):
-        return Problem("user-wanted", code=USAGE, reason=error.text)
+        return UserWanted(error.text)
     if "permission denied" in error.text:
         return Problem("not-permitted", code=USAGE, user=user, reason=error.text)
     if _LOGIN_FAILED in error.text:

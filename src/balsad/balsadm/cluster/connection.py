@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.problem import USAGE, Problem, reason
 from balsad.balsadm.cluster import routes
+from balsad.balsadm.texts import UnnamedCluster
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.context import make_tls
 from balsad.ctl.flags import FlagSet
@@ -106,7 +107,7 @@ class Connection:
         """The name of the cluster in reports and prompts."""
         if self.statefulset is not None:
             return self.name or self.statefulset.title
-        return self.name or self.endpoints[0]
+        return self.name or UnnamedCluster(self.endpoints[0])
 
     @property
     def has_credentials(self) -> bool:

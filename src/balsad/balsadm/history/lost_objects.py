@@ -6,7 +6,7 @@ ConfigMap and leave its Deployment, and create a state that never existed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,7 +14,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history.comparison import Side
 from balsad.balsadm.history.object_layout import NAMESPACES, ObjectLayout
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.output.report import NextStep
 
 _NAMED_MAX: Final = 5
 _NAMED_FIRST: Final = (NAMESPACES, "deployments", "statefulsets", "daemonsets")
@@ -41,11 +41,10 @@ class LostObjects:
             commands["objects.unnamed"] = [command_line("balsadm", "diff", f"{self.root}/", "--from", copy)]
         return {text_id: lines for text_id, lines in commands.items() if lines}
 
-    def lines(self, copy: str, texts: Texts, advice: Callable[[str], str]) -> Iterator[str]:
-        """The advice as it is printed. `advice` completes a command for the selected cluster."""
-        for text_id, commands in self.commands(copy).items():
-            yield texts(text_id, name=copy, count=self.unnamed_count)
-            yield from (f"    {advice(command)}" for command in commands)
+    def next_steps(self, copy: str, *, can_wait: bool = False) -> Iterator[NextStep]:
+        for text_id, (first, *others) in self.commands(copy).items():
+            yield NextStep.of(text_id, first, can_wait=can_wait, name=copy, count=self.unnamed_count)
+            yield from (NextStep(None, command, can_wait) for command in others)
 
     def _undo_command(self, key: str, copy: str) -> str:
         directory, namespace, name = directory_of(key, self.root)

@@ -50,13 +50,14 @@ def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
 def report_point(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
     """Say what will be restored, and which stored changes come after it."""
     record_delivery(output, history, point)
-    if len(history.timelines) > 1:
-        is_current = point.stored is history.current
-        output.note(
-            "restore.timeline-current" if is_current else "restore.timeline-earlier", timeline=point.stored.label
-        )
+    if len(history.timelines) > 1 and point.stored is history.current:
+        output.note_detail("restore.timeline-current", timeline=point.stored.label)
+    elif len(history.timelines) > 1:
+        output.note("restore.timeline-earlier", timeline=point.stored.label)
     if request.time_ms is not None:
-        output.note(f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision)
+        output.note_detail(
+            f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision
+        )
     elif point.time_ms:
         output.note("restore.moment", revision=point.revision, time=time_text(point.time_ms))
     else:
@@ -64,13 +65,14 @@ def report_point(output: Output, history: ClusterHistory, request: Request, poin
     report_choice(output, history, request, point)
     end = furthest(point.stored)
     if end is not None and point.revision < end.revision:
-        output.note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))
+        note = output.note if request.time_ms is None else output.note_detail  # the operator has chosen that time
+        note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))
         if request.backup and not request.revision and request.time_ms is None:
             output.note("restore.moment-named")
     elif point.revision < point.stored.reached:
         output.note("restore.loss-accepted", first=point.revision + 1, last=point.stored.reached)
     elif point.evidence is Evidence.END:
-        output.note("restore.moment-newest")
+        output.note_detail("restore.moment-newest")
 
 
 def report_choice(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:

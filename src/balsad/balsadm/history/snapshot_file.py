@@ -71,6 +71,10 @@ _OTHERS: Final = {
 }
 
 
+class SnapshotDamaged(Problem):
+    """A snapshot file does not match its checksum."""
+
+
 @contextmanager
 def opened_snapshot(path: str) -> Iterator[str]:
     """The db file in a snapshot file: the file itself, or a temporary copy. Raises Problem."""
@@ -110,7 +114,7 @@ def check_hash(path: str, given: str, *, code: int = FAILED) -> None:
         if file.read(_HASH_BYTES) == digest.digest():
             return
     if trailer == _HASH_BYTES:
-        raise Problem("snapshot-damaged", code=code, path=given)
+        raise SnapshotDamaged("snapshot-damaged", code=code, path=given)
     raise Problem("snapshot-length", code=REFUSED, path=given, page_size=page_size)
 
 

@@ -40,6 +40,10 @@ _STAGED: Final = "staged"
 """The response of `survey_staged`, and the file in an archive that `link_staged` in placement.sh reads."""
 
 
+class LocalCopyDamaged(Problem):
+    """The database in the operation's directory has changed, so resuming cannot help."""
+
+
 def identify(path: str) -> str:
     """The ID of a db file: its size and its CRC-32C."""
     checksum = 0
@@ -64,12 +68,12 @@ def ensure_staged(hosts: Sequence[MemberHost], stamp: str, path: str, db_id: str
     with uploading(hosts, stamp, db_id) as upload:
         if upload.hosts:
             if not os.path.exists(path):
-                raise Problem("local-copy-damaged", path=path)
+                raise LocalCopyDamaged("local-copy-damaged", path=path)
             with _reading(path, "progress.send") as blocks:
                 for block in blocks:
                     upload.write(block)
             if upload.db_id != db_id:
-                raise Problem("local-copy-damaged", path=path)
+                raise LocalCopyDamaged("local-copy-damaged", path=path)
             upload.commit(path)
 
 

@@ -10,10 +10,11 @@ from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.balsadm.base.next_command import READ_BACKUPS
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note, Texts
 from balsad.ctl.command import Command
 from balsad.ctl.console import Console
 
@@ -24,6 +25,8 @@ if TYPE_CHECKING:
 
 UNATTENDED: Final = "BALSAD_UNATTENDED"
 """Set in the environment of a command that balsadm itself starts, such as a guard's action."""
+_NAME_THE_MEMBERS: Final = ("recover", "restore", "doctor", "status")
+"""For these commands, it is only evidence how the cluster was found."""
 
 
 class Done(Exception):
@@ -100,8 +103,7 @@ class Context:
             if detected.refusal is not None:
                 raise detected.refusal
             if not self._has_announced:
-                # The first line of `recover` is its diagnosis, which names the cluster.
-                show = self.output.status if self.name == "recover" else self.output.note
+                show = self.output.note_detail if self.name in _NAME_THE_MEMBERS else self.output.note
                 show("detected.member", member=detected.member, source=detected.source)
         self._has_announced = True
 
@@ -191,18 +193,19 @@ class Context:
         Raises: Done after --dry-run; Problem without a terminal, or if another name is typed.
         """
         self.output.result["plan"] = list(steps)
+        self.output.show_plan(steps)
         is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
         if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
-            raise Problem("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command)
-        self.output.show_plan(steps)
+            raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command)
         if self.flags.on("dry-run"):
+            self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done
         if self.flags.on("yes"):
             return
         connection = self.session.connection
         name = connection.name or "yes"
         if self.output.format == "json" or not sys.stdin.isatty():
-            raise Problem("not-agreed", code=REFUSED)
+            raise ConsentMissing("not-agreed", code=REFUSED)
         self.output.make_room()
         question = self.text("plan.type-name", name=name) if connection.name else self.text("plan.type-yes")
         os.write(2, f"{question}\n> ".encode())

@@ -104,7 +104,7 @@ def _naming(path: str, name: str) -> Iterator[None]:
 def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str:
     from balsad.balsadm.hosts.stored_copies import fetched
 
-    sources.output.note("recover.fetches", path=path, host=host)
+    sources.output.status("recover.fetches", path=path, host=host)
     return files.enter_context(fetched(host, path))
 
 

@@ -14,7 +14,6 @@ from balsad.ctl.command import Command
 
 _ANSWERS: Final = ("gone", "from", "address", "members")
 """The flags of `recover` that have gone into the action."""
-_SAID_BY_PARENT: Final = frozenset({"recover.data", "recover.data-lost"})
 
 
 class DelegatedContext(Context):
@@ -27,7 +26,6 @@ class DelegatedContext(Context):
         self.line = action.line
         self._has_announced = True
         self.output.continue_report(parent.output)
-        self.output.omitted = _SAID_BY_PARENT
         self.output.backup_flags = parent.output.backup_flags
         # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
         is_from_survivors = isinstance(action, RecoverQuorum) and bool(action.gone)

@@ -13,10 +13,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
-from balsad.balsadm.backup.members.access import require_backup_access
+from balsad.balsadm.backup.members.access import BackupNotPermitted, require_backup_access
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.liveness import Liveness
-from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
@@ -71,6 +71,8 @@ class Dialog(Protocol):
     def ask(self, report: Report, situation: Situation, answers: Answers) -> Answers: ...
 
     def announce(self, situation: Situation, action: Operate) -> None: ...
+
+    def announce_start(self, situation: Situation) -> None: ...
 
     def hand_over(self, report: Report, situation: Situation, *, has_failed: bool) -> None: ...
 
@@ -269,17 +271,17 @@ class Recovery:
     def _may_plan_again(self, problem: Problem, action: Operate) -> bool:
         """Kubernetes keeps restarting a failing pod, which may also join by itself once enough members serve."""
         is_in_pods = self.session.connection.statefulset is not None
-        return is_in_pods and problem.id == "plan-changed" and action not in self.outdated
+        return is_in_pods and isinstance(problem, PlanChanged) and action not in self.outdated
 
     def _require_login(self) -> None:
         """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
         try:
             require_backup_access(self.session)
         except Problem as problem:  # any other failure is for the operation to report
-            if problem.id == "backup-not-permitted" and not (
+            if isinstance(problem, BackupNotPermitted) and not (
                 self.dialog.is_interactive and self.session.ask_for_login()
             ):
-                refusal = Problem("user-wanted", code=USAGE, reason=problem.facts["reason"])
+                refusal = UserWanted(problem.facts["reason"])
                 raise refusal.suggest(f"{RECOVER} --user root") from problem
 
     def _follow_hosts(self, report: Report) -> None:
@@ -312,12 +314,13 @@ class Recovery:
         hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
-        self.output.say("recover.starts-again" if situation.id is SituationId.FAILED else "recover.starts")
+        self.dialog.announce_start(situation)
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         self._await_started({host.name: ProcessWatch(host) for host in hosts})
-        self.output.report(*disabled_at_boot(hosts))
+        with self.output.findings_as("result"):
+            self.output.report(*disabled_at_boot(hosts))
 
     def _await_started(self, watches: Mapping[str, ProcessWatch]) -> None:
         """Until they serve, one has exited, or all are up and have had the time for an election."""

@@ -34,7 +34,7 @@ def fetch_server_data(files: ExitStack, sources: Sources, name: str) -> str | No
     installation = inspect_installation(server, sources.session.connection.host_settings(name))
     if installation.problem is not None and not installation.host.data_dir:
         raise installation.problem
-    sources.output.note("recover.fetches", path=installation.host.data_dir, host=installation.host.place)
+    sources.output.status("recover.fetches", path=installation.host.data_dir, host=installation.host.place)
     HostWork(installation.host, "").fetch_data_dir(data_dir)
     return data_dir
 

@@ -6,16 +6,19 @@ import base64
 import json
 import os
 import re
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import Any, Final, Protocol
+from typing import Any, Final, Literal, Protocol
 
-from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.next_command import NextCommand
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem
+from balsad.balsadm.base.problem import FAILED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.output.columns import terminal_width, width
+from balsad.balsadm.output.failure import alternatives, way_out
 from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
 from balsad.balsadm.output.render import Renderer
@@ -46,8 +49,10 @@ class _Page:
     next_steps: list[NextStep | Finding] = field(default_factory=list)
     part: str = ""
     """The part of a report to which the last line belongs; empty before the first line."""
-    notes: list[Note] = field(default_factory=list)
-    """Those of `note_once`."""
+    said: list[Item] = field(default_factory=list)
+    """What is not to be repeated."""
+    has_status: bool = False
+    slow_status: threading.Timer | None = None
 
 
 class Output:
@@ -64,9 +69,7 @@ class Output:
         self.findings: list[dict[str, object]] = []
         self.retry_command = ""
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
-        self.omitted: frozenset[str] = frozenset()
-        """The IDs of messages that `say` leaves out."""
-        self._has_status = False
+        self._findings_go_to = ""
         self.backup_flags: Sequence[str] = ()
         """Those that were given to a command that reads backups. The next commands need them too."""
         self.next_commands: list[str] = []
@@ -86,6 +89,10 @@ class Output:
         cells = terminal_width() if self._is_terminal else None
         return Renderer(self.text, self.is_verbose, cells, self._has_color, has_boxes=self.format == "table")
 
+    @property
+    def _error_renderer(self) -> Renderer:
+        return Renderer(self.text, self.shows_details, terminal_width() if self.console.is_error_terminal else None)
+
     def show(self, report: Report) -> None:
         """Add to the command's report. The JSON object does not change.
 
@@ -97,7 +104,7 @@ class Output:
         page = self._page
         self._print_part("situation", report.situation)
         page.plan += report.plan
-        page.cost += report.cost
+        page.cost += [self.as_typed(item) if isinstance(item, NextStep | Finding) else item for item in report.cost]
         if report.result:
             self.show_plan(())
             self._print_part("result", report.result)
@@ -120,6 +127,31 @@ class Output:
         steps, self._page.next_steps = self._page.next_steps, []
         self._print_part("next", sorted(steps, key=lambda step: isinstance(step, NextStep) and step.can_wait))
 
+    def withdraw(self, command: str) -> None:
+        """Drop the next steps with a command that this run now carries out itself."""
+        steps, typed = self._page.next_steps, self.advice(command)
+        steps[:] = [step for step in steps if (step.remedy if isinstance(step, Finding) else step.command) != typed]
+
+    def show_failure(self, items: Iterable[Item]) -> None:
+        """Print on standard error, in every format, why the command ends. A plan that it has not shown is void."""
+        self._page.plan = []
+        self.show_plan(())
+        new = [item for item in items if item not in self._page.said]  # members may fail for one reason
+        self._page.said += new
+        self._log_part("failure", new)
+
+    def _log_part(self, part: str, items: Iterable[Item]) -> None:
+        if self.format != "json":
+            if self._page.part not in ("", part) and self.retry_command:
+                self.log("")
+            self._page.part = part
+        for item in items:
+            if isinstance(item, Note):
+                self.note(item.text_id, **item.facts)
+                continue
+            for line in self._error_renderer.lines([self.as_typed(item) if isinstance(item, NextStep) else item]):
+                self.log(line)
+
     def continue_report(self, parent: Output) -> None:
         """Make this the output of a step of another command, which prints the next steps."""
         self._page = parent._page
@@ -140,30 +172,33 @@ class Output:
 
     # ---- single messages
 
+    @property
+    def shows_details(self) -> bool:
+        return self.is_verbose or self.format == "json"
+
     def say_detail(self, text_id: str, /, **facts: object) -> None:
         """`say` for evidence, which the brief output leaves out."""
-        if self.is_verbose or self.format == "json":
+        if self.shows_details:
             self.say(text_id, **facts)
 
     def note_detail(self, text_id: str, /, **facts: object) -> None:
         """`note` for evidence, which the brief output leaves out."""
-        if self.is_verbose or self.format == "json":
+        if self.shows_details:
             self.note(text_id, **facts)
 
     def note_once(self, text_id: str, /, **facts: object) -> None:
         """`note`, unless this command has already said the same."""
-        if not self._is_muted and (note := Note(text_id, facts)) not in self._page.notes:
-            self._page.notes.append(note)
+        if not self._is_muted and (note := Note(text_id, facts)) not in self._page.said:
+            self._page.said.append(note)
             self.note(text_id, **facts)
 
     def say(self, text_id: str, /, **facts: object) -> None:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
-        if text_id not in self.omitted:
-            self.line(redact_passwords(self.text(text_id, **facts)))
+        self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))))
 
     def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
         """`say`, in colour on a terminal."""
-        self.line(redact_passwords(self.text(text_id, **facts)), color)
+        self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))), color)
 
     def line(self, text: str = "", color: Color | None = None) -> None:
         """Print text that needs no translation, such as a value. It is escaped but not redacted."""
@@ -172,7 +207,7 @@ class Output:
 
     def note(self, text_id: str, /, **facts: object) -> None:
         """Print a message on standard error, in every format."""
-        self.log(self.text(text_id, **facts))
+        self.log("\n".join(self._error_renderer.prose(redact(self.text(text_id, **facts)))))
 
     @property
     def is_live(self) -> bool:
@@ -180,27 +215,36 @@ class Output:
         return self.format != "json" and self.console.is_error_terminal and os.environ.get("TERM") != "dumb"
 
     def status(self, text_id: str, /, **facts: object) -> None:
-        """`note` for what the command is doing now. On a terminal, the next output replaces it."""
-        if not self.is_live:
+        """`note` for what the command is doing now. On a terminal, the next output replaces it.
+
+        A brief log gets it only if it lasts.
+        """
+        if not self.is_live and self.shows_details:
             self.note(text_id, **facts)
             return
         line, cells = printable(redact(self.text(text_id, **facts)), keep=""), terminal_width()
+        if not self.is_live:
+            self.make_room()
+            timer = self._page.slow_status = threading.Timer(TIMING.log_quiet_s, self.console.error_from_thread, [line])
+            timer.daemon = True
+            timer.start()
+            return
         while width(line) >= cells:  # a line that has wrapped could not be erased
             line = line[: min(len(line), cells) - 1]
         self.make_room()
         self.console.write_error(CLEAR_LINE + line)
-        self._has_status = True
+        self._page.has_status = True
 
     def log(self, text: str) -> None:
         """`note` for text that is already translated."""
         if not self._is_muted:
-            self._clear_progress()
+            self.end_progress()
             self.console.error(printable(redact(text)))
 
     def ask(self, text_id: str, /, **facts: object) -> None:
         """Print a question on standard error. The caller reads the answer."""
         self.make_room()
-        self.console.write_error(f"{printable(self.text(text_id, **facts))} ")
+        self.console.write_error("\n".join(self._error_renderer.prose(self.text(text_id, **facts))) + " ")
 
     @contextmanager
     def muted_text(self) -> Iterator[None]:
@@ -239,7 +283,7 @@ class Output:
                 self.console.write_error(line)
 
         meter = ProgressMeter(label, total_bytes, self.text, draw if self.is_live else None)
-        self._clear_progress()
+        self.end_progress()
         self._meters.append(meter)
         try:
             yield meter
@@ -249,22 +293,24 @@ class Output:
 
     def make_room(self) -> None:
         """Call it before anything else writes to the terminal."""
-        self._clear_progress()
+        self.end_progress()
         self.console.flush()
 
     def _paint(self, text: str, color: Color | None) -> str:
         return paint(text, color) if self._has_color else text
 
     def _print(self, line: str) -> None:
-        self._clear_progress()
+        self.end_progress()
         self._page.part = self._page.part or "situation"
         self.console.print(line)
         if self._is_terminal:
             self.console.flush()
 
-    def _clear_progress(self) -> None:
-        if self._has_status:
-            self._has_status = False
+    def end_progress(self) -> None:
+        if (timer := self._page.slow_status) is not None:
+            timer.cancel()
+        if self._page.has_status:
+            self._page.has_status = False
             self.console.write_error(CLEAR_LINE)
         for meter in self._meters[-1:]:
             meter.clear()
@@ -283,9 +329,25 @@ class Output:
     def report(self, *findings: Finding) -> None:
         """Print findings and add them to the JSON object. A finding of severity `error` makes the command fail."""
         self.record(*findings)
-        if self.format != "json":
-            for line in self.renderer.lines(map(self.as_typed, findings)):
-                self._print(line)
+        if self.format == "json":
+            return
+        for finding in findings:
+            if self._findings_go_to == "cost":
+                self.show(Report(cost=[finding]))
+            elif self._findings_go_to == "result":
+                self.show(Report(next_steps=[finding]) if finding.remedy else Report(result=[finding]))
+            else:
+                for line in self.renderer.lines([self.as_typed(finding)]):
+                    self._print(line)
+
+    @contextmanager
+    def findings_as(self, part: Literal["cost", "result"]) -> Iterator[None]:
+        """The findings of the block belong to this part of the report. The remedies of a result are next steps."""
+        outer, self._findings_go_to = self._findings_go_to, part
+        try:
+            yield
+        finally:
+            self._findings_go_to = outer
 
     def record(self, *findings: Finding) -> None:
         """`report` without printing, for findings that a `Report` describes."""
@@ -323,27 +385,46 @@ class Output:
 
     def adopt(self, step: Output) -> None:
         """Take over the findings, the next commands and the exit code of a command that ran as a step of this one."""
-        step._clear_progress()
+        step.end_progress()
         self.findings += step.findings
         self.code, self.next_commands, self._next_details = step.code, step.next_commands, step._next_details
 
     def fail(self, problem: Problem) -> None:
-        self.show_plan(())
+        self.show_failure(())
         self.record_failure(problem)
         commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
         if not self.retry_command:  # only an operation lists its next commands below the message
             self._fail_inline(problem, commands)
             return
-        self.note(f"problem.{problem.id}", **problem.facts)
+        named = self._explain(problem)
         if problem.way_out:
-            self.note(self.text.variant("situation", problem.way_out), **problem.way_out)
-            self.log(f"    {self.record_next(commands)[0]}")
-            for command in self.next_commands[1:]:
-                self.log("    " + self.text.otherwise({"situation": problem.way_out}, command))
+            steps = way_out(self.text, problem.way_out, *commands)
         elif commands:
-            self.suggest(commands)
+            steps = [step for step in alternatives(self.text, commands) if step.command != named]
         elif problem.code != USAGE:
-            self.suggest([self.retry_command], "next.retry")
+            commands, steps = [NextCommand(self.retry_command)], [NextStep.of("next.retry", self.retry_command)]
+        else:
+            return
+        self.record_next(commands)
+        if isinstance(problem, ConsentMissing) and len(commands) == 1:
+            steps = [NextStep.of("next.agree", f"{commands[0]} --yes")]
+        if steps:
+            self._log_part("next", steps)
+
+    def _explain(self, problem: Problem) -> str:
+        """Print the message of an operation's problem. Returns the command with which it ends, if any."""
+        text_id = f"problem.{problem.id}"
+        text = self.text(text_id, **problem.facts)
+        final = next((command for command in commands_in(text_id, problem.facts) if text.endswith(command)), "")
+        if not final:
+            self.note(text_id, **problem.facts)
+            return ""
+        condition = text.removesuffix(final).rstrip()
+        if problem.way_out:  # the survey knows better
+            self.note("problem.tool", text=without_advice(condition))
+        else:
+            self._log_part("failure", [NextStep.of("problem.tool", final, text=condition)])
+        return final
 
     def _fail_inline(self, problem: Problem, commands: Sequence[str]) -> None:
         """Print the message of a problem, with each next command that it names as it must be typed."""
@@ -357,11 +438,11 @@ class Output:
 
     def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
         """Print the commands to run next, with their descriptions. They are alternatives, best first."""
-        for number, command in enumerate(map(NextCommand, self.record_next(commands))):
-            self.note("next.other" if number else text_id, command=command)
-            if command.description_id:
-                effect = "next.changes" if command.changes else "next.reads"
-                self.note(effect, description=self.text(command.description_id))
+        self.record_next(commands)
+        steps = alternatives(self.text, commands)
+        if steps and text_id != "next.first":
+            steps[0] = NextStep.of(text_id, commands[0])
+        self._log_part("next", steps)
 
     def record_next(self, commands: Sequence[str]) -> list[str]:
         """Add commands to the JSON object. Returns them for the selected cluster."""
@@ -374,7 +455,7 @@ class Output:
 
     def finish(self) -> None:
         self.show_next_steps()
-        self._clear_progress()
+        self.end_progress()
         if self.format == "json":
             whole = {
                 "format": FORMAT,

@@ -5,22 +5,25 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.redaction import redact, redact_passwords
 from balsad.balsadm.output.columns import boxed, column_lines, wrap
-from balsad.balsadm.output.report import Brief, Detail, Headline, Indented, Item, NextStep, Steps, Table
+from balsad.balsadm.output.faults import advised_sentences, fault_sentences
+from balsad.balsadm.output.report import Brief, Detail, Faults, Headline, Indented, Item, NextStep, Steps, Table
 from balsad.balsadm.output.terminal import Color, Colored, paint, printable
 from balsad.balsadm.texts import Note, Texts
 
 _SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
 _INDENT: Final = "  "
 _COMMAND_INDENT: Final = "    "
-_CODE: Final = re.compile(
-    r"`[^`]*`|(?:^|(?<=: )|(?<=：))(?:sudo |balsadm |systemctl |ssh |kubectl |ETCDCTL_)[ -~]*[^.]$"
+# A reader may copy these parts of a sentence, so no line may end within them.
+_CODE: Final = re.compile(r"`[^`]*`")
+_FINAL_COMMAND: Final = re.compile(
+    r"(?:^|(?<=: )|(?<=：))(?:(?:sudo|balsadm|etcd|systemctl|ssh|kubectl) |ETCDCTL_).*[^.:。：]$"
 )
-"""What a reader may copy from a sentence. A line break would damage it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +36,13 @@ class Renderer:
     has_boxes: bool = False
 
     def lines(self, items: Iterable[Item]) -> list[str]:
-        return [line for item in items for line in self._render(item, "")]
+        lines: list[str] = []
+        for are_findings, run in groupby(items, lambda item: isinstance(item, Finding)):
+            if are_findings:
+                lines += self._findings(item for item in run if isinstance(item, Finding))
+            else:
+                lines += (line for item in run for line in self._render(item, ""))
+        return lines
 
     def _render(self, item: Item, indent: str) -> Iterator[str]:
         match item:
@@ -51,7 +60,10 @@ class Renderer:
             case NextStep():
                 yield from self._next_step(item, indent)
             case Finding():
-                yield from self._finding(item)
+                yield from self._findings([item])
+            case Faults():
+                for sentence in fault_sentences(self.texts, item.findings):
+                    yield from self.prose(redact(sentence), indent)
             case Indented():
                 yield from self._render(item.item, indent + _INDENT)
             case Detail() if self.is_verbose:
@@ -87,20 +99,25 @@ class Renderer:
         if step.command:
             yield _COMMAND_INDENT + printable(redact_passwords(step.command))
 
-    def _finding(self, finding: Finding) -> Iterator[str]:
-        text = self.texts.finding(finding.id, printable(finding.about, keep=""), finding.facts)
-        yield from self.prose(redact(text), "! ", _SEVERITY_COLORS.get(finding.severity))
-        yield from self._next_step(NextStep(None, finding.remedy), "")
-        if finding.otherwise:
-            yield _COMMAND_INDENT + printable(redact(self.texts.otherwise(finding.facts, finding.otherwise)))
-        for symptom in finding.symptoms:
-            text = self.texts.symptom(symptom.id, printable(symptom.about, keep=""), symptom.facts)
-            yield from self.prose(redact(text), "    - ")
+    def _findings(self, findings: Iterable[Finding]) -> Iterator[str]:
+        for finding, text in advised_sentences(self.texts, findings):
+            yield from self.prose(redact(text), "! ", _SEVERITY_COLORS.get(finding.severity))
+            yield from self._next_step(NextStep(None, finding.remedy), _INDENT)
+            if finding.otherwise:
+                otherwise = NextStep.of(self.texts.otherwise_id(finding.facts), redact(finding.otherwise))
+                yield from self._next_step(otherwise, _INDENT)
+            for sentence in fault_sentences(self.texts, finding.symptoms):
+                yield from self.prose(redact(sentence), "    - ")
 
     def _wrap(self, text: str, margin: int) -> list[str]:
         if self.cells is None:
             return [text]
-        return wrap(text, self.cells - margin, whole=_CODE)
+        command = _FINAL_COMMAND.search(text)
+        if command is None:
+            return wrap(text, self.cells - margin, whole=_CODE)
+        if command[0] == text:
+            return [text]
+        return [*wrap(text[: command.start()], self.cells - margin, whole=_CODE), _COMMAND_INDENT + command[0]]
 
     def _cell(self, cell: str | Note) -> str:
         text = cell.written(self.texts) if isinstance(cell, Note) else cell

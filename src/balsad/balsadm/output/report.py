@@ -3,7 +3,7 @@
 Report(
     situation=[Note("member.new", {"name": "n3"})],
     cost=[Note("loss.none", {}), Detail(Note("state-loss.none", {}))],
-    next_steps=[NextStep(Note("otherwise.interrupted", {}), "balsadm recover abandon")],
+    next_steps=[NextStep.of("otherwise.interrupted", "balsadm recover abandon")],
 )
 """
 
@@ -50,6 +50,17 @@ class NextStep:
     can_wait: bool = False
     """Whether it follows the other steps of the run, as a merge follows the repairs."""
 
+    @classmethod
+    def of(cls, text_id: str, command: str, /, *, can_wait: bool = False, **facts: object) -> NextStep:
+        return cls(Note(text_id, facts), command, can_wait)
+
+
+@dataclass(frozen=True, slots=True)
+class Faults:
+    """Findings without their advice. Members with the same fault share a sentence."""
+
+    findings: Sequence[Finding]
+
 
 @dataclass(frozen=True, slots=True)
 class Indented:
@@ -72,7 +83,7 @@ class Brief:
     item: Item
 
 
-Item: TypeAlias = Note | str | Headline | Table | Steps | NextStep | Finding | Indented | Detail | Brief
+Item: TypeAlias = Note | str | Headline | Table | Steps | NextStep | Finding | Faults | Indented | Detail | Brief
 """A `Note` is prose. A string is data, such as a key: it is escaped, but neither wrapped nor redacted."""
 
 

@@ -1,4 +1,4 @@
-"""The progress of an operation's steps: one line that is updated on a terminal, and elsewhere one for each step."""
+"""The progress of an operation's steps: one line that is updated on a terminal, and with --verbose their times."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.texts import Note
 
 
 class StepProgress:
@@ -19,13 +20,15 @@ class StepProgress:
         self._number, self._step, self._began = number, step, time.monotonic()
         if not self._has_shown_plan:
             self._output.note("recover.begins", number=number, step=step)
-        elif self._output.is_live:
+        elif self._output.is_live or not self._output.is_verbose:
             self._output.status("recover.running", number=number, count=self._count, step=step)
 
     def end(self) -> None:
-        if self._has_shown_plan and not (self._output.is_live and self._output.console.is_terminal):
-            self._output.say("recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}")
-            self._output.console.flush()
+        if self._has_shown_plan:
+            self._output.say_detail(
+                "recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}"
+            )
+            self._output.make_room()
         self._step = ""
 
     @contextmanager
@@ -35,4 +38,4 @@ class StepProgress:
             yield
         finally:
             if self._step and self._has_shown_plan:
-                self._output.note("recover.stopped-at", number=self._number, step=self._step)
+                self._output.show_failure([Note("recover.stopped-at", {"number": self._number, "step": self._step})])

@@ -9,7 +9,7 @@ the endpoints and credentials of the cluster, so that the command does not go to
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final, Protocol
@@ -19,6 +19,12 @@ from balsad.balsadm.base.shell import etcdctl_command
 from balsad.balsadm.texts.grammar import Grammar
 
 LANGUAGES: Final = ("en", "zh")
+
+
+class UnnamedCluster(str):
+    """The endpoint that stands for a cluster without a name in JSON output. Messages say "the cluster"."""
+
+    __slots__ = ()
 
 
 class Etcdctl(Protocol):
@@ -51,6 +57,8 @@ class Texts:
         for name, value in places.items():
             if isinstance(value, Note):
                 places[name] = value.written(self)
+            elif isinstance(value, UnnamedCluster):
+                text = self._grammar.with_noun(text, name, self._texts["cluster.unnamed"])
         return self._grammar.vformat(text, (), places)
 
     def __contains__(self, text_id: str) -> bool:
@@ -62,15 +70,24 @@ class Texts:
 
     def finding(self, id: str, about: object, facts: Mapping[str, Any]) -> str:
         """The sentence of a finding; of one that ended a command it is among the problems."""
-        by_state = f"finding.{id}.{facts.get('state')}"
-        candidates = (f"{by_state}.{facts.get('variant')}", by_state, f"finding.{id}")
-        text_id = next((candidate for candidate in candidates if candidate in self), f"problem.{id}")
-        sentences = [self(text_id, **{"about": about, **facts})]
+        sentences = [self(self.finding_id(id, facts), **{"about": about, **facts})]
         sentences += (self(f"detail.{fields['id']}", **fields) for fields in facts.get("details", ()))
         for kind in ("evidence", "situation", "advice"):  # what the member's host shows, and the way out
             if isinstance(fields := facts.get(kind), Mapping):
-                sentences.append(self(self.variant(kind, fields), **fields))
-        return ("" if self.language == "zh" else " ").join(sentences)
+                sentences.append(self(self.variant(kind, fields), **{"about": about, **fields}))
+        return self.join(sentences)
+
+    def finding_id(self, id: str, facts: Mapping[str, Any]) -> str:
+        by_state = f"finding.{id}.{facts.get('state')}"
+        candidates = (f"{by_state}.{facts.get('variant')}", by_state, f"finding.{id}")
+        return next((candidate for candidate in candidates if candidate in self), f"problem.{id}")
+
+    def takes_list(self, text_id: str) -> bool:
+        """Whether the text is written for several members in `about` too."""
+        return "{about:" in self._texts[text_id]
+
+    def join(self, sentences: Iterable[str]) -> str:
+        return ("" if self.language == "zh" else " ").join(filter(None, sentences))
 
     def variant(self, kind: str, fields: Mapping[str, Any]) -> str:
         """The text ID `KIND.ID.VARIANT` if there is such a text, or else `KIND.ID`."""
@@ -85,8 +102,11 @@ class Texts:
 
     def otherwise(self, facts: Mapping[str, Any], command: str) -> str:
         """The line with a finding's second command. A situation says when that one applies."""
+        return self(self.otherwise_id(facts), command=command)
+
+    def otherwise_id(self, facts: Mapping[str, Any]) -> str:
         own = self.variant("otherwise", facts["situation"]) if isinstance(facts.get("situation"), Mapping) else ""
-        return self(own if own in self else "finding.otherwise", command=command)
+        return own if own in self else "finding.otherwise"
 
     def reason(self, id: str, facts: Mapping[str, Any]) -> str:
         """The cause of a problem, for use in another message: its `reason`, or else its whole text."""

@@ -8,12 +8,19 @@ A list of names is a string with ", " between them, as in the JSON output.
 
 from __future__ import annotations
 
+import re
 from string import Formatter
 
 
 class Grammar(Formatter):
     def __init__(self, language: str) -> None:
         self._comma, self._and = ("、", " 和 ") if language == "zh" else (", ", " and ")
+
+    def with_noun(self, template: str, field: str, noun: str) -> str:
+        """Put a common noun in the place of a name."""
+        if not noun.isascii():  # Chinese has spaces only around Latin letters
+            return re.sub(rf" ?\{{{field}\}} ?", noun, template)
+        return re.sub(rf"(?:^|(?<=\. ))\{{{field}\}}", noun.capitalize(), template).replace(f"{{{field}}}", noun)
 
     def format_field(self, value: object, format_spec: str) -> str:
         if format_spec == "and":

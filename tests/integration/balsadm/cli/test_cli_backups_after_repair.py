@@ -25,6 +25,7 @@ def test_a_guard_without_a_cluster_id_counts_once_the_target_has_this_cluster(tm
         try:
             RecordWriter("prod", record.id).write(context.backups.recent_archive(patient=False).target, record)
             say_backups(context, time.time())
+            context.output.finish()
             context.output.console.flush()
         finally:
             context.session.close()

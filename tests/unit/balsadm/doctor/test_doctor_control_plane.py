@@ -6,7 +6,7 @@ import socket
 import ssl
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import yaml
@@ -37,7 +37,7 @@ def manifest(tmp_path, monkeypatch):
 
 
 def check(manifest, url=ETCD):
-    return check_control_plane(SimpleNamespace(note=lambda *_, **facts: None), [url], manifest.parents[1])
+    return check_control_plane(Mock(), [url], manifest.parents[1])
 
 
 def test_an_api_server_that_never_becomes_ready_is_an_error(manifest):

@@ -6,9 +6,11 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.output.faults import without_time
+from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate
 from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
-from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, with_log
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.unit.balsadm.doctor.test_doctor_checks import SILENT, with_member
@@ -52,7 +54,8 @@ def test_the_line_with_the_cause_is_selected(lines, running, message_id, is_fata
 
     assert (bool(found.log_line), found.message_id, found.is_fatal) == (True, message_id, is_fatal)
     for texts in map(Texts, LANGUAGES):
-        assert any(found.log_line in note.written(texts) for note in found.notes(texts))
+        lines = Renderer(texts).lines(describe_diagnoses(texts, [found], has_way_out=False))
+        assert any(without_time(found.log_line) in line for line in lines)
 
 
 @pytest.mark.parametrize("lines", [[], [IN_USE, STARTING, SERVING], [SERVING, NO_PEER, "Stopped etcd.service."]])

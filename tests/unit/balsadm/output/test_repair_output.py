@@ -1,32 +1,39 @@
 """A repair says each thing once, and prints commands as they must be typed."""
 
+from queue import SimpleQueue
 from types import SimpleNamespace
 
 import pytest
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.cli.repair.reporting import say_evidence
+from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.output.columns import width
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.render import Renderer
+from balsad.balsadm.output.report import Faults, NextStep, Report
 from balsad.balsadm.output.steps import StepProgress
-from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, say_diagnoses
-from balsad.balsadm.texts import LANGUAGES, Texts
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
+from balsad.balsadm.texts import LANGUAGES, Note, Texts
+from tests.kit.waiting import TIMEOUT_S
 
 
 def recording(language="en", *, is_terminal=False):
     """An output, its lines, and what it draws in place."""
     lines, drawn = [], []
     console = SimpleNamespace(print=lines.append, error=lines.append, write_error=drawn.append, flush=lambda: None)
+    console.error_from_thread = lines.append
     console.is_terminal = console.is_error_terminal = is_terminal
     session = SimpleNamespace(cluster_name="", for_this_cluster=str)
     return Output(console, Texts(language), format="simple", command="recover", session=session), lines, drawn
 
 
-@pytest.mark.parametrize(("is_terminal", "count"), [(True, 0), (False, 2)])
-def test_a_step_adds_a_line_only_without_a_terminal(is_terminal, count, monkeypatch):
+@pytest.mark.parametrize("is_terminal", [True, False])
+@pytest.mark.parametrize(("is_verbose", "count"), [(False, 0), (True, 2)])
+def test_a_short_step_adds_a_line_only_with_verbose(is_terminal, is_verbose, count, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setenv("COLUMNS", "80")
     output, lines, drawn = recording(is_terminal=is_terminal)
+    output.is_verbose = is_verbose
     progress = StepProgress(output, 2, has_shown_plan=True)
 
     for number in (1, 2):
@@ -45,7 +52,7 @@ def test_members_with_one_cause_share_a_sentence(language):
 
     output, lines, _ = recording(language)
 
-    say_evidence(output, [finding("m1", "/data"), finding("m2", "/other"), finding("m3", "/data")])
+    output.show(Report(situation=[Faults([finding("m1", "/data"), finding("m2", "/other"), finding("m3", "/data")])]))
 
     assert [[name for name in ("m1", "m2", "m3") if name in line] for line in lines] == [["m1", "m3"], ["m2"]]
 
@@ -55,9 +62,43 @@ def test_a_cause_is_explained_once_and_without_a_second_repair(has_way_out, coun
     output, lines, _ = recording()
     diagnoses = [MemberDiagnosis(member=name, host="host", message_id="log-broken") for name in ("m1", "m2")]
 
-    say_diagnoses(output, diagnoses, has_way_out=has_way_out)
+    output.show(Report(situation=describe_diagnoses(output.text, diagnoses, has_way_out=has_way_out)))
 
     assert len(lines) == count
+
+
+def test_a_log_gets_a_wait_that_lasts(monkeypatch):
+    monkeypatch.setattr(TIMING, "log_quiet_s", 0)
+    output, _, _ = recording()
+    logged = SimpleQueue()
+    output.console.error_from_thread = logged.put
+
+    output.status("copy.compares", name="m2")
+
+    assert logged.get(timeout=TIMEOUT_S) == output.text("copy.compares", name="m2")
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+@pytest.mark.parametrize("text_id", ["member.reinstall", "problem.second-member-silent"])
+def test_a_terminal_never_breaks_a_command_within_a_sentence(language, text_id):
+    command = "balsadm -C prod member add a-member-with-a-long-name --host a-host-with-a-long-name"
+    note = Note(text_id, {"name": "m1", "other": "m2", "other_id": "2", "version": "3.4", "command": command})
+
+    lines = Renderer(Texts(language), cells=40).lines([note])
+
+    assert len(lines) > 1 and any(command in line for line in lines)
+
+
+def test_the_next_steps_of_all_repairs_come_last_unless_the_run_has_done_them():
+    (output, lines, _), (repair, _, _) = recording(), recording()
+    repair.continue_report(output)
+
+    repair.show(Report(next_steps=[NextStep(None, "merge", can_wait=True), NextStep(None, "repair m3")]))
+    output.withdraw("repair m3")
+    output.show(Report(result=["done"], next_steps=[NextStep(None, "start m2")]))
+    output.finish()
+
+    assert lines == ["done", "", "    start m2", "    merge"]
 
 
 def test_the_next_repair_keeps_the_flags_that_open_the_backups():

@@ -3,13 +3,11 @@
 import itertools
 import shlex
 from dataclasses import replace
-from types import SimpleNamespace
-from unittest.mock import Mock
 
 import pytest
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.cli.diagnosis.doctor import say_state
+from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Read, quorum_of
@@ -48,11 +46,7 @@ from tests.kit.balsadm.surveys import (
 
 @pytest.mark.parametrize(("second", "text_id"), [("firewalled", "status.unknown"), ("stopped", "status.no-leader")])
 def test_a_running_majority_that_refuses_connections_may_serve_others(second, text_id):
-    context = Mock()
-
-    say_state(context, SimpleNamespace(members=[], facts=survey("damaged", second, "firewalled")))
-
-    assert context.output.say_in.call_args.args[1] == text_id
+    assert state_headline("prod", survey("damaged", second, "firewalled"), []).note.text_id == text_id
 
 
 def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():

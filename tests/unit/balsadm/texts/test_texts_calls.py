@@ -18,6 +18,7 @@ PREFIXES = {
     **dict.fromkeys(("Problem", "os_errors_as", "unknown"), "problem."),
     **dict.fromkeys(("say", "say_in", "note", "Note", "progress", "text", "texts", "_texts", "_text"), ""),
     **dict.fromkeys(("say_detail", "note_detail", "note_once"), ""),
+    **dict.fromkeys(("ConsentMissing", "LocalCopyDamaged", "BackupNotPermitted", "SnapshotDamaged"), "problem."),
     **dict.fromkeys(("find", "Finding"), "finding."),
 }
 SUPPLIED = {

@@ -16,6 +16,10 @@ _ATTEMPTS: Final = 6
 _PAUSE_S: Final = 1.0
 
 
+class BackupNotPermitted(Problem):
+    """The user may not take a snapshot."""
+
+
 def require_backup_access(session: ClusterSession) -> None:
     """Begin a snapshot and a watch of all keys, and cancel both. Raises Problem."""
     for attempt in range(1, _ATTEMPTS + 1):
@@ -25,7 +29,7 @@ def require_backup_access(session: ClusterSession) -> None:
         except Problem as problem:
             reason = str(problem.facts.get("reason"))
             if problem.id in ("user-wanted", "not-permitted"):
-                raise Problem("backup-not-permitted", code=USAGE, reason=reason) from problem
+                raise BackupNotPermitted("backup-not-permitted", code=USAGE, reason=reason) from problem
             # A member that has not yet applied the login rejects its token, and a stream is not retried by the client.
             if "invalid auth token" not in reason or attempt == _ATTEMPTS:
                 raise

@@ -4,31 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, replace
-from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, USAGE, unknown
-from balsad.balsadm.cluster.members import cluster_health, cluster_status
-from balsad.balsadm.cluster.verdict import ClusterState
+from balsad.balsadm.cli.diagnosis.health_report import (
+    fault_headline,
+    findings_report,
+    quoted_lines,
+    redundancy_steps,
+    state_headline,
+)
 from balsad.balsadm.doctor.checks import CHECKS, HOSTS, RESOURCES, with_way_out_first
-from balsad.balsadm.doctor.health import Report, examine
+from balsad.balsadm.doctor.health import Report as Examination
+from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.logs.member_log import say_diagnoses
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
-from balsad.balsadm.survey.table.case import Case
-from balsad.balsadm.survey.table.member_condition import Answers, Condition
-
-_STATE_COLORS: Final = {
-    ClusterState.HEALTHY: Color.GOOD,
-    ClusterState.SINGLE: Color.GOOD,
-    ClusterState.DEGRADED: Color.WARNING,
-    ClusterState.AT_RISK: Color.WARNING,
-    ClusterState.PARTLY_VISIBLE: Color.WARNING,
-}
+from balsad.balsadm.texts import Texts
 
 
 def run(context: Context) -> None:
@@ -50,20 +46,18 @@ def run(context: Context) -> None:
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
     output.result["members"] = names = [member.name for member in report.facts.members]
     if names and connection.detected is not None:
-        output.say("doctor.members", members=", ".join(names))
+        output.say_detail("doctor.members", members=", ".join(names))
     output.result["unread"] = [
         {"source": unread.source, "about": unread.about, "reason": unread.reason} for unread in report.facts.unread
     ]
-    output.report(*report.findings)
+    output.record(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
-    shown = [own for own in report.facts.diagnoses if own.log_line or own.error or not own.running]
-    say_diagnoses(output, shown, has_way_out=any("situation" in own.facts and own.remedy for own in report.findings))
+    output.show(doctor_report(context.text, connection.label, report, str(output.result.get("situation", ""))))
     say_unread(output, report.facts, report.facts.unread)
     if report.facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 
         note_possible_losses(output, report.facts.copies)
-    say_redundancy(context, report)
     if report.failure is not None:
         report_failure(output, report, report.findings)
     elif any(finding.id != "flags-ignored" for finding in report.findings):  # packaged units have such defaults
@@ -74,6 +68,19 @@ def run(context: Context) -> None:
         output.code = FAILED if ids else 0  # a check that was asked for by name has not been observed to hold
     else:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
+
+
+def doctor_report(texts: Texts, name: str, examination: Examination, situation_id: str) -> Report:
+    """The findings, below the verdict if one of them is an error."""
+    facts, findings = examination.facts, examination.findings
+    found = findings_report(texts, findings)
+    lines = list(found.situation)
+    has_way_out = any("situation" in finding.facts and finding.remedy for finding in findings)
+    if examination.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
+        lines.insert(0, fault_headline(texts, state_headline(name, facts, examination.members), situation_id))
+    diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
+    lines += describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings))
+    return Report(situation=lines, next_steps=[*found.next_steps, *redundancy_steps(facts)])
 
 
 def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
@@ -94,33 +101,7 @@ def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
         output.note("doctor.hashes-need-user")
 
 
-def say_state(context: Context, report: Report) -> None:
-    """The verdict on the cluster, in one sentence."""
-    health, summary = cluster_health(report.members), cluster_status(report.members)
-    state = report.facts.state or health.state
-    if state is ClusterState.NO_QUORUM and Case(report.facts, Answers()).have_quorum(Condition.NOT_LISTENING):
-        state = ClusterState.UNKNOWN  # a firewall may reject only this machine
-    context.output.say_in(
-        _STATE_COLORS.get(state, Color.ERROR),
-        f"status.{state}",
-        name=context.session.connection.label,
-        alive=health.healthy_voters,
-        count=health.voters,
-        may_fail=health.can_lose,
-        leader=summary.leader or "-",
-        alarms=", ".join(sorted({alarm for _, alarm in health.alarms})),
-    )
-
-
-def say_redundancy(context: Context, report: Report) -> None:
-    """Two voters are less available than one. It is no finding, because a cluster may be that small on purpose."""
-    members = report.facts.members
-    if len(members) == len(report.facts.voters) == 2 and all(member.is_alive for member in members):
-        command = context.output.advice("balsadm member add NAME --host HOST")
-        context.output.say("doctor.two-voters", command=command)
-
-
-def report_failure(output: Output, report: Report, findings: Sequence[Finding]) -> None:
+def report_failure(output: Output, report: Examination, findings: Sequence[Finding]) -> None:
     """Report that no endpoint responded; in JSON, as a symptom of the finding that explains the outage."""
     failure = report.failure
     assert failure is not None

@@ -11,12 +11,15 @@ from typing import Final
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import state_dir
-from balsad.balsadm.cli.diagnosis.doctor import report_failure, say_state
+from balsad.balsadm.cli.diagnosis.doctor import report_failure
+from balsad.balsadm.cli.diagnosis.health_report import findings_report, state_headline
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.health import Report, summarize
+from balsad.balsadm.doctor.health import Report as Examination
+from balsad.balsadm.doctor.health import summarize
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.leftovers import of_journals
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.terminal import Color, Colored
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.ctl.go_text import humanize_bytes
@@ -53,7 +56,7 @@ def front(context: Context) -> None:
         output.say("front.then")
 
 
-def _show(context: Context, report: Report, findings_max: int | None = None) -> None:
+def _show(context: Context, report: Examination, findings_max: int | None = None) -> None:
     output = context.output
     if report.members:
         _show_members(context, report)
@@ -61,14 +64,17 @@ def _show(context: Context, report: Report, findings_max: int | None = None) -> 
     _show_leftovers(context)
     _show_backups(context, report)
     shown = report.findings[:findings_max]
-    output.report(*shown)
-    if len(shown) < len(report.findings):
-        output.say("doctor.more", count=len(report.findings) - len(shown))
+    output.record(*shown)
+    found = findings_report(context.text, shown)
+    output.show(Report(result=found.situation, next_steps=found.next_steps))
+    if count := len(report.findings) - len(shown):
+        output.show(Report(next_steps=[NextStep.of("doctor.more", "balsadm doctor", count=count)]))
     if report.failure is not None:
         report_failure(output, report, shown)
+    output.show_next_steps()
 
 
-def _show_members(context: Context, report: Report) -> None:
+def _show_members(context: Context, report: Examination) -> None:
     output, members = context.output, report.members
     health, summary = cluster_health(members), cluster_status(members)
     state = report.facts.state or health.state
@@ -81,7 +87,7 @@ def _show_members(context: Context, report: Report) -> None:
         revision=max((member.revision for member in members if member.is_alive), default=0),
         alarms=alarms,
     )
-    say_state(context, report)
+    output.show(Report(situation=[state_headline(context.session.connection.label, report.facts, members)]))
     columns = ("member", "health", "role", "version", "db-size", "endpoint")
     output.table(
         columns, [_row(context, *pair) for pair in zip(members, report.facts.members, strict=True)], header=True
@@ -104,10 +110,11 @@ def _show_leftovers(context: Context) -> None:
     except (OSError, Problem):
         return  # a user who cannot read the journals has run no repair
     if size:
-        context.output.say("status.leftovers", size=humanize_bytes(size))
+        clean = NextStep.of("status.leftovers", "balsadm recover clean", can_wait=True, size=humanize_bytes(size))
+        context.output.show(Report(next_steps=[clean]))
 
 
-def _show_backups(context: Context, report: Report) -> None:
+def _show_backups(context: Context, report: Examination) -> None:
     if report.facts.backup_health is None and report.facts.copy_health is None:
         return
     from balsad.balsadm.backup.protection.health import range_fields, range_note

@@ -1,38 +1,18 @@
-"""What a repair prints around its operations: the evidence before them, and the state of the backups after them."""
+"""What a repair says about the backups when it has finished."""
 
 from __future__ import annotations
 
-import re
 import socket
 import time
-from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.formats.guard_records import Role, read_guards
 from balsad.balsadm.backup.schedule.installed import installed_jobs, job_findings
-from balsad.balsadm.base.finding import Finding, without_advice
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.output.printer import Output
-
-
-def say_evidence(output: Output, findings: Iterable[Finding]) -> None:
-    """Without their advice. Members whose sentences differ only in their names and hosts share one."""
-    groups: dict[str, tuple[str, list[str]]] = {}
-    for finding in findings:
-        facts = {name: value for name, value in finding.facts.items() if name != "situation"}
-        sentence = shape = without_advice(output.text.finding(finding.id, finding.about, facts))
-        evidence = facts.get("evidence")
-        host = str(evidence.get("host", "")) if isinstance(evidence, Mapping) else ""
-        for name in filter(None, (host, finding.about)):
-            shape = re.sub(rf"\b{re.escape(name)}\b", "", shape, flags=re.ASCII)
-        groups.setdefault(shape, (sentence, []))[1].append(f"{finding.about} ({host})" if host else finding.about)
-    for sentence, members in groups.values():
-        if others := list(dict.fromkeys(members))[1:]:
-            sentence = output.text("recover.same-for", sentence=sentence, members=", ".join(others))
-        output.line(f"  {redact(sentence)}")
+from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.texts import Note
 
 
 def say_backups(context: Context, began: float) -> None:
@@ -44,7 +24,10 @@ def say_backups(context: Context, began: float) -> None:
     if cluster is None or not (jobs or cluster.backup.get("target")):
         output.say("recover.backups-unknown")
         return
-    status = output.advice("balsadm status")
+
+    def advise_status(text_id: str, **facts: object) -> None:
+        output.show(Report(next_steps=[NextStep(Note(text_id, facts), "balsadm status")]))
+
     try:
         archive = context.backups.recent_archive(patient=False)
         catalog = load_catalog(archive)  # lists the target
@@ -52,7 +35,7 @@ def say_backups(context: Context, began: float) -> None:
         guards = [guard for guard in records if guard.role == Role.ACTIVE]
         cluster_id = context.session.cluster_id() if guards else ""
     except Problem as problem:
-        output.say("recover.backups-unread", reason=output.text.reason(problem.id, problem.facts), command=status)
+        advise_status("recover.backups-unread", reason=output.text.reason(problem.id, problem.facts))
         return
     guard = max(guards, key=lambda record: record.time, default=None)
     is_here = guard is not None and guard.host == socket.gethostname() and guard.is_running(time.time())
@@ -61,11 +44,11 @@ def say_backups(context: Context, began: float) -> None:
     if guard and (is_here or guard.time > began) and not guard.error and (guard.cluster_id or stored_id) == cluster_id:
         output.say("recover.backups-work", host=guard.host)
     elif jobs and not any(job_findings(cluster)):
-        output.say("recover.backups-installed", unit=jobs[0].unit, command=status)
+        advise_status("recover.backups-installed", unit=jobs[0].unit)
     elif guard:
         ago = output.text.ago(timedelta(seconds=time.time() - guard.time))
         output.say("recover.backups-unconfirmed", host=guard.host, ago=ago)
     elif running := [record for record in records if record.is_running(time.time())]:
-        output.say("recover.backups-interrupted", host=running[0].host, command=status)
+        advise_status("recover.backups-interrupted", host=running[0].host)
     else:
         output.say("recover.backups-unknown")

@@ -23,6 +23,7 @@ from balsad.balsadm.cli.repair.rebuild import (
 )
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.snapshot_file import SnapshotDamaged
 from balsad.balsadm.history.sources import OpenedSource, names_source
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import verify_source
@@ -56,9 +57,8 @@ _IGNORED_FLAGS = {
 def run(context: Context) -> None:
     try:
         _restore(context)
-    except Problem as problem:
-        if problem.id == "snapshot-damaged":
-            problem.code = REFUSED  # like every source that fails a check
+    except SnapshotDamaged as problem:
+        problem.code = REFUSED  # like every source that fails a check
         raise
 
 

@@ -36,7 +36,7 @@ def await_ready(output: Output, server: ApiServer) -> list[Finding]:
     deadline = time.monotonic() + TIMING.wait_s
     failures = _probe(server)
     if failures:
-        output.note("kubernetes.awaits", seconds=round(TIMING.wait_s))
+        output.status("kubernetes.awaits", seconds=round(TIMING.wait_s))
     while failures and time.monotonic() < deadline:
         time.sleep(4 * TIMING.poll_s)
         failures = _probe(server)

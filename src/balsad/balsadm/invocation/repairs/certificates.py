@@ -62,12 +62,12 @@ def replace_certificates(
     earlier = interrupted_operation(context.session)
     within = earlier.id if earlier is not None and earlier.admits_renewal and not may_restart else ""
     runner = launcher.make_runner() if within else launcher.start()
-    context.output.note("certs.finding-members")
+    context.output.status("certs.finding-members")
     cluster = connect(context.session, may_be_down=True)
 
     def make_plan() -> RenewalPlan | None:
         inventory = editable_inventory(context, cluster, task)
-        context.output.note("certs.checking")
+        context.output.status("certs.checking")
         replacements = select(inventory)
         return planning.plan_replacement(
             context.output, cluster, inventory, replacements, timeout_s, may_restart=may_restart
@@ -81,7 +81,7 @@ def replace_certificates(
 
 def editable_inventory(context: Context, cluster: ClusterClient, task: Task) -> Inventory:
     members = inspect_members(context.session, cluster)
-    context.output.note("certs.reading")
+    context.output.status("certs.reading")
     inventory = take_inventory(members, context.session.connection)
     planning.require_editable(inventory, task)
     report_failures(context, inventory)

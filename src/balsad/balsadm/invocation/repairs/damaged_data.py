@@ -15,6 +15,8 @@ from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.recover.new_cluster import SALVAGED
+from balsad.balsadm.output.report import Detail, Indented, Item, Report, Table
+from balsad.balsadm.texts import Note
 from balsad.server.offline.wal_scan import scan_log
 from balsad.server.storage import DataDir
 
@@ -63,14 +65,7 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         "is_complete": result.is_checked and not loss,
         "lost": asdict(loss),
     }
-    output.say("salvage.damage" if result.damage else "salvage.no-damage", member=member)
-    for line in result.damage[:_SHOWN]:
-        output.line(f"  {line}")
-    if len(result.damage) > _SHOWN:
-        output.say("restore.more", count=len(result.damage) - _SHOWN)
-    output.say(f"salvage.base-{result.base}", count=result.replayed, revision=result.revision)
-    if not loss:
-        output.say("salvage.complete" if result.is_checked else "salvage.unchecked")
+    output.show(_describe(member, result))
     if loss.entries:
         output.find("lost-entries", about=member, ranges=_ranges(loss.entries))
     if loss.is_end_unknown:
@@ -79,6 +74,22 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         output.find("lost-revisions", about=member, ranges=_ranges(loss.revisions), count=result.stray_rows)
     if loss.buckets:
         output.find("lost-buckets", about=member, buckets=", ".join(loss.buckets))
+
+
+def _describe(member: str, result: Salvaged) -> Report:
+    damage: list[Item] = []
+    if result.damage:
+        damage = [Note("salvage.damage", {"member": member}), *map(Indented, result.damage[:_SHOWN])]
+    elif not result.loss:  # a WAL that is missing has no damaged record either
+        damage = [Note("salvage.no-damage", {"member": member})]
+    if len(result.damage) > _SHOWN:
+        damage.append(Note("salvage.more", {"count": len(result.damage) - _SHOWN}))
+    damage.append(Note(f"salvage.base-{result.base}", {"count": result.replayed, "revision": result.revision}))
+    return Report(
+        situation=list(map(Detail, damage)),
+        plan=[Note("salvage.plan", {"member": member})],
+        cost=[] if result.loss else [Note("salvage.complete" if result.is_checked else "salvage.unchecked", {})],
+    )
 
 
 def _report_unapplied(context: Context, loss: Loss, wal_dir: str, path: str) -> None:
@@ -91,7 +102,7 @@ def _report_unapplied(context: Context, loss: Loss, wal_dir: str, path: str) -> 
             keys = ", ".join(key.decode(errors="backslashreplace") for key in written_keys(request))
             rows.append((str(entry.index), operation_of(request), keys))
     context.output.find("unapplied-entries", count=len(loss.unapplied), path=os.path.abspath(path))
-    context.output.table(("entry", "operation", "key"), rows, header=True)
+    context.output.show(Report(cost=[Table(rows, ("entry", "operation", "key"))]))
 
 
 def _ranges(ranges: tuple[tuple[int, int], ...]) -> str:

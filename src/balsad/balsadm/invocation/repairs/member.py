@@ -20,9 +20,11 @@ from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.member_planner import MemberPlanner
 from balsad.balsadm.operations.recover.replace_member import ReplaceMember
 from balsad.balsadm.operations.upgrade.records import upgraded_to
-from balsad.balsadm.survey.logs.member_log import diagnose_member
+from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.survey.logs.member_log import describe_diagnoses, diagnose_member
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.balsadm.texts import Note
 
 
 def recover_member(launcher: Launcher, action: RecoverMember) -> None:
@@ -78,10 +80,12 @@ def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberS
         if host.is_certain and has_data(host) and not supervisor_of(host).pid():
             if (diagnosis := diagnose_member(host, context.text)).is_fatal:
                 context.output.say("member.exited")
-                diagnosis.say(context.output)
+                context.output.show(Report(situation=describe_diagnoses(context.text, [diagnosis], has_way_out=True)))
             elif read_wrong_keys(host) is None:
-                context.output.say("member.startable", command=supervisor_of(host).start_command())
+                context.output.show(
+                    Report(situation=[NextStep.of("member.startable", supervisor_of(host).start_command())])
+                )
     else:
         context.output.say("member.answers", name=old.name)
     voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
-    context.output.say("member.others", alive=", ".join(voters))
+    context.output.show(Report(cost=[Note("member.others", {"alive": ", ".join(voters)})]))

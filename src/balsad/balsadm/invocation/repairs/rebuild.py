@@ -14,6 +14,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.doctor.repair_checks import refuse_different_keys, refuse_expired_certificates
+from balsad.balsadm.history.snapshot_file import SnapshotDamaged
 from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.installers import SNAPSHOT_PATH
@@ -66,9 +67,8 @@ def restore_cluster(launcher: Launcher, action: Rebuild, when: str = "") -> Rest
     try:
         with opened_copy(launcher.context.sources, _copy_name(action), when) as source:
             return _restore(launcher, action, source)
-    except Problem as problem:
-        if problem.id == "snapshot-damaged":
-            problem.code = REFUSED  # like every source that does not restore
+    except SnapshotDamaged as problem:
+        problem.code = REFUSED  # like every source that does not restore
         raise
 
 

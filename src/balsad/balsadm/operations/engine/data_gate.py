@@ -19,7 +19,7 @@ from typing import Final
 
 from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import PlanChanged, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
@@ -34,6 +34,7 @@ from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys, say_lost_keys
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -144,7 +145,7 @@ class DataGate:
             unexamined=tuple(name for name in assessment.lost.unexamined if name not in reported),
         )
         if has_returned or lost.beyond(self._announced):
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
 
     def set_aside(
         self, displacement: Displacement, archives: Mapping[str, str], on_approval: Callable[[], None] = lambda: None
@@ -174,19 +175,21 @@ class DataGate:
         It gives no number: the plan has counted them, and the member may have accepted more until its stop.
         """
         host_of = {host.name: host for host in hosts if supervisor_of(host).is_data_reachable_while_running}
+        steps: list[NextStep] = []
         for loss in self._announced.keys:
             if (host := host_of.get(loss.members[0])) is None:
                 continue
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
             if loss.objects is not None:
                 if loss.own.count or loss.conflicts.count:
-                    for line in loss.objects.lines(copy, self._output.text, self._output.advice):
-                        self._output.line(line)
+                    steps += loss.objects.next_steps(copy, can_wait=True)
             elif loss.can_be_merged:
-                command = self._output.advice(command_line("balsadm", "restore", copy, "--merge"))
-                self._output.say("key-loss.merge", member=host.name, command=command)
+                command = command_line("balsadm", "restore", copy, "--merge")
+                steps.append(NextStep.of("key-loss.merge", command, can_wait=True, member=host.name))
             elif loss.own.count:
-                self._output.say("key-loss.by-prefix", copy=command_line(copy))
+                command = command_line("balsadm", "restore", copy, "--prefix", "PREFIX")
+                steps.append(NextStep.of("key-loss.by-prefix", command, can_wait=True))
+        self._output.show(Report(next_steps=steps))
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
         """The positions of the members that still have their old data, if it may be moved aside."""

@@ -232,7 +232,7 @@ class RollingOperation(Operation[P]):
             old_urls = [url for member in members if member.name == name for url in member.member.clientURLs]
             observation.require_usable(self.cluster, change.host, old_urls)
             if is_observed and runtime.observe_s and not self.is_urgent:
-                runtime.output.note("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
+                runtime.output.status("roll.observing", member=name, seconds=f"{runtime.observe_s:g}")
                 observation.observe(self.cluster, change, runtime.observe_s)
         except Problem as problem:
             if isinstance(problem, HostUnreachable):

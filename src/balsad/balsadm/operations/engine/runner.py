@@ -35,7 +35,7 @@ from balsad.balsadm.base.journal import (
     unfinished,
 )
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, Problem
+from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, PlanChanged, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
@@ -45,6 +45,7 @@ from balsad.balsadm.cluster.session import FAILURES, ClusterSession
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.staging import LocalCopyDamaged
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, verification
@@ -75,8 +76,10 @@ from balsad.balsadm.operations.engine.steps import (
 )
 from balsad.balsadm.operations.engine.wrong_data import withdrawing_wrong_member
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.texts import Note
 
 P = TypeVar("P")
 _OBSERVE_S: Final = "observe_s"
@@ -157,15 +160,17 @@ class Runner:
         # First, because a planner would report the effects of a running operation as faults.
         cluster_lock.await_free_lease()
         began = time.monotonic()
-        with surveying_once(self.host_surveys):
+        with surveying_once(self.host_surveys), self.output.findings_as("cost"):
             operation = plan()
         is_slow = time.monotonic() - began > _SLOW_PLAN_S
         if operation is None:
+            self.output.show_plan(())
             verification.verify_unchanged(self.session, cluster, self.output, lambda survey: goal.require(survey, None))
             return False
         cluster_lock.await_free_hosts(operation.intent().hosts)
         if earlier is not None:
-            self.output.find("abandons-operation", about=earlier.id)
+            with self.output.findings_as("cost"):
+                self.output.find("abandons-operation", about=earlier.id)
         if (displacement := operation.displacement()) is not None:
             FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
@@ -215,6 +220,7 @@ class Runner:
                 )
             if needs_confirmation or is_dry_run:
                 self._confirm_remaining(operation)
+            self.output.show_plan(())
             with _releasing(cluster_lock, journal), self._reporting_interruption(operation):
                 if BASELINE in journal.facts:
                     baseline = of_plain(Baseline, journal.facts[BASELINE])
@@ -234,7 +240,7 @@ class Runner:
         try:
             self.confirm([self._describe(step) for step in operation.steps() if step.id not in journal.done])
         except Problem as problem:
-            self.output.note("recover.asks-again")
+            self.output.show_failure([Note("recover.asks-again", {})])
             raise problem.suggest("balsadm recover abandon", "balsadm recover resume --yes") from None
         _refuse_overtaken(journal)
 
@@ -257,7 +263,7 @@ class Runner:
             abandon.abandon(cluster, journal, hosts)
         record_progress(self.session, cluster)
         self._claim(journal).close(has_succeeded=False)
-        output.say("abandon.closed", id=journal.id, path=journal.directory)
+        output.show(Report(result=[Note("abandon.closed", {"id": journal.id, "path": journal.directory})]))
         output.suggest(commands)
 
     def observation_s(self, journal: Journal) -> float:
@@ -278,7 +284,7 @@ class Runner:
         try:
             cluster_lock.take_hosts(operation.intent().hosts, is_required=True)
         except HostFailed:
-            self.output.note("operation.lock-failed")
+            self.output.show_failure([Note("operation.lock-failed", {})])
             raise
         if journal.supersedes is not None:
             with closing(journal.supersedes) as earlier:
@@ -337,6 +343,7 @@ class Runner:
             report_member=self.report_member,
         )
         with (
+            output.findings_as("result"),
             _releasing_members(cluster_lock, journal),
             operation.running(),
             _explaining_failure(operation),
@@ -364,19 +371,18 @@ class Runner:
             record_cluster(self.session, output, outcome, operation.cluster)
             verification.verify(self.session, operation.cluster, output, operation.intent(), baseline, require_goal)
         except FAILURES as error:
-            output.note("operation.unverified")
+            output.show_failure([Note("operation.unverified", {})])
             raise operation.fail(self.session.problem_of(error)) from error
         operation.journal.write(END, StepState.DONE)
-        for sentence in outcome.sentences:
-            output.say(sentence.text_id, **sentence.facts)
+        output.show(Report(result=outcome.sentences, next_steps=outcome.next_steps))
         operation.runtime.data_gate.advise_merge(operation.intent().hosts)
 
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:
         """Not a next command, because only the operator knows whether the host will return."""
         intent, listed = operation.intent(), operation.listed_as(name)
         if listed and not intent.is_new_cluster and name in intent.started:
-            command = self.session.for_this_cluster(command_line("balsadm", "member", "remove", listed, "--gone"))
-            self.output.note("operation.host-lost", member=name, command=command)
+            command = command_line("balsadm", "member", "remove", listed, "--gone")
+            self.output.show_failure([NextStep.of("operation.host-lost", command, member=name)])
 
     @contextmanager
     def _reporting_interruption(self, operation: Operation[Any]) -> Iterator[None]:
@@ -399,11 +405,11 @@ class Runner:
                 problem.code = REFUSED if isinstance(problem, OutdatedError) else PARTLY
                 problem.suggest("balsadm recover abandon")
             else:
-                self.output.note("recover.partly")
+                self.output.show_failure([Note("recover.partly", {})])
                 if isinstance(problem, HostUnreachable) and problem.may_be_lost:
                     self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
-                if problem.id == "local-copy-damaged":
+                if isinstance(problem, LocalCopyDamaged):
                     problem.suggest("balsadm recover abandon")
                 else:
                     problem.suggest("balsadm recover resume", "balsadm recover abandon")
@@ -466,7 +472,7 @@ def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Opera
     with output.muted():
         operation = plan()
         if operation is None or _summary(operation, output) != before:
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
     return operation
 
 

@@ -35,7 +35,7 @@ from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.texts import Note
+from balsad.balsadm.output.report import Item, NextStep
 
 P = TypeVar("P")
 JournalFacts = Mapping[str, Any]
@@ -89,7 +89,8 @@ class Outcome:
     """The result of an operation."""
 
     result: JournalFacts
-    sentences: tuple[Note, ...]
+    sentences: tuple[Item, ...]
+    next_steps: tuple[NextStep, ...] = ()
     findings: tuple[Finding, ...] = ()
     cluster_id: str = ""
     """The ID of a recreated cluster."""

@@ -177,8 +177,7 @@ def _print_kubeadm_steps(output: Output, member: Installation, request: AddReque
     }
     steps = [output.text(f"kubeadm.step-{step}", **facts, **hosts) for step in names]
     output.result["plan"] = steps
-    for number, step in enumerate(steps, 1):
-        output.line(f"  {number}  {step}")
+    output.show_plan(steps)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

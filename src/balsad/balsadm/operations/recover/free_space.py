@@ -21,7 +21,6 @@ from typing import Final
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
@@ -39,6 +38,8 @@ from balsad.balsadm.operations.recover.space_plan import SpacePlan as SpacePlan
 from balsad.balsadm.operations.recover.space_plan import plan_space as plan_space
 from balsad.balsadm.operations.recover.space_plan import voters_to_defragment as voters_to_defragment
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import NextStep
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError, RequestError
 
@@ -104,9 +105,9 @@ class FreeSpace(Operation[SpacePlan]):
             "after": humanize_bytes(plan.size_after),
         }
         sentences = [Note("space.done" if plan.compacts else "space.defragmented", text_fields)]
-        sentences += [Note("space.then-member", {"member": name, "quoted": quote(name)}) for name in plan.left_out]
+        repairs = [NextStep.of("space.then-member", RecoverMember(name).line, member=name) for name in plan.left_out]
         result = {"size_before": plan.size_before, "size_after": plan.size_after}
-        return Outcome(result=result, sentences=tuple(sentences))
+        return Outcome(result=result, sentences=tuple(sentences), next_steps=tuple(repairs))
 
     def _compact(self) -> None:
         await_watchers(self.cluster, self.runtime.output, self._voters())

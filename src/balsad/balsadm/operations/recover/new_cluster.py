@@ -127,7 +127,8 @@ class NewCluster(Operation[ClusterPlan]):
         if plan.is_from_survivor:
             steps += survivor_steps(self)
         steps += plan.relocation.steps_after_stop(plan.stamp)
-        steps.append(Step(RebuildStep.PLACE, self._place, starts=plan.joining_hosts))
+        paths = ", ".join(sorted({host.data_dir for host in plan.hosts}))
+        steps.append(Step(RebuildStep.PLACE, self._place, {"paths": paths}, starts=plan.joining_hosts))
         steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up))
         return steps
 

@@ -43,9 +43,11 @@ from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import revisions_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import SalvageData
+from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
 
 
@@ -205,7 +207,7 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
-        self.output.say("rebuild.snapshot", backup=snapshot.name)
+        self.output.show(Report(plan=[Note("rebuild.snapshot", {"backup": snapshot.name})]))
         plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name))
         if plan.drops_v2_keys:
             self.output.find("v2-left", about=snapshot.name, path=snapshot.name)

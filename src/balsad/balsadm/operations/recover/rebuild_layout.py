@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from balsad.balsadm.base.journal import Journal
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import PlanChanged, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
@@ -39,7 +39,9 @@ from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFi
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.recover.succession import reached_revision
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.member_search.member_hosts import report_data_dir
+from balsad.balsadm.texts import Note
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,10 +100,10 @@ class LayoutPlanner:
 
     def complete(self, plan: ClusterPlan, found: FoundMembers) -> ClusterPlan:
         """Add the old cluster's version, and warn if the members that are not stopped could form their own quorum."""
-        self.output.say("rebuild.stays-down", name=self.session.connection.label, members=", ".join(plan.members))
         is_majority_gone = len(plan.gone) >= quorum_of(len(found.membership.members))
         if is_majority_gone or self.finder.unlisted_majority(plan.hosts):
-            self.output.say("rebuild.gone-majority", members=", ".join(member.name for member in plan.gone))
+            gone = ", ".join(member.name for member in plan.gone)
+            self.output.show(Report(cost=[Note("rebuild.gone-majority", {"members": gone})]))
         versions = [plan.former_version, *known_series(plan.hosts), *self._running_series(found)]
         return replace(plan, former_version=max(versions, key=series_of))
 
@@ -125,7 +127,7 @@ class LayoutPlanner:
         detected = self.finder.detect_members(fallback=planned.membership)
         before, now = planned.membership, detected.membership
         if now.cluster_id != before.cluster_id or now.places != before.places:  # places: the names and peer URLs
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
         if self.request.action.needs_outage:
             # Raises if members that had restarted empty have accepted writes meanwhile.
             find_emptied_members(self.session, self.cluster, detected.roster.responses)
@@ -134,7 +136,7 @@ class LayoutPlanner:
         require_silent(self.cluster, current.gone)  # raises if they serve
         # After another rebuild during the prompt, the new db would use that cluster's revisions again.
         if confirmed.has_new_db and current.old_revision_min >= confirmed.revision:
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
         reached = max(confirmed.old_revision_min, current.old_revision_min)
         return replace(
             confirmed, hosts=current.hosts, relocation=current.relocation, gone=current.gone, old_revision_min=reached

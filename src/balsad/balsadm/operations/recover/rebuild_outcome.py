@@ -7,9 +7,11 @@ from typing import Any
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.survivors import COPY
+from balsad.balsadm.output.report import Detail, Item
 from balsad.balsadm.texts import Note
 
 
@@ -17,10 +19,11 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
     """Describe the new cluster, which messages call `name`."""
     cluster_id = plan.reported_cluster_id or plan.written_cluster_id
     result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": cluster_id}
-    sentences, findings = [], []
+    sentences: list[Item] = [Detail(Note("rebuild.revision", {"revision": plan.revision}))]
+    findings = []
     if plan.uncommitted_entries is not None:  # the source is a surviving member, whose whole log was applied
         result |= {"source": plan.survivor, "tail": plan.uncommitted_entries}
-        sentences.append(Note("rebuild.tail", {"member": plan.survivor, "count": plan.uncommitted_entries}))
+        sentences.append(Detail(Note("rebuild.tail", {"member": plan.survivor, "count": plan.uncommitted_entries})))
     if plan.drops_v2_keys and plan.is_from_survivor:  # the local copy of its data dir still has them
         copy = {"path": journal.path(COPY)}
         findings.append(Finding(id="v2-left", severity="info", about=plan.survivor, remedy="", facts=copy))
@@ -32,10 +35,10 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
     misconfigured = plan.relocation.misconfigured(plan.joining_hosts)
     findings += misconfigured
     text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
-    text_fields = {"name": name, "revision": plan.revision, "aside": f"member.{plan.stamp}"}
+    aside = ", ".join(dict.fromkeys(HostWork(host, plan.stamp).old_data_dir for host in plan.hosts))
     return Outcome(
         result=result,
-        sentences=(*sentences, Note(text_id, text_fields)),
+        sentences=(*sentences, Note(text_id, {"name": name}), Note("rebuild.aside", {"aside": aside})),
         findings=tuple(findings),
         cluster_id=cluster_id,
         known=(*plan.old_members, *plan.relocation.former),

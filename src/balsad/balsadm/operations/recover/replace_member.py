@@ -139,7 +139,7 @@ class ReplaceMember(Operation[MemberPlan]):
         steps.append(Step(MemberStep.STOP, self._stop, text_fields | {"host": host.place}, disruption))
         steps += [exchange, make]
         steps.append(
-            Step(MemberStep.PLACE, self._place, text_fields | {"aside": host.old_data_dir}, starts=(plan.host,))
+            Step(MemberStep.PLACE, self._place, text_fields | {"path": plan.host.data_dir}, starts=(plan.host,))
         )
         if not plan.was_listed:
             steps.append(Step(MemberStep.PROMOTE, self._promote, text_fields))

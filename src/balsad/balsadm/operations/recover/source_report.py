@@ -16,9 +16,11 @@ from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.operations.recover.source_choice import VerifiedSource
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Detail, NextStep, Report
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.balsadm.survey.table.situation import RECOVER
+from balsad.balsadm.texts import Note
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +31,13 @@ class SourceReport:
 
     def describe(self, source: VerifiedSource) -> None:
         """Say whose data is kept. In an outage, also warn if the backups have more."""
-        # The diagnosis has described the members, but not the damage that only a full copy shows.
-        report_logs(self.output, source, shows_table=not self.request.is_diagnosed or bool(source.damage))
-        self.output.say("rebuild.kept", member=source.log.name)
+        report_logs(self.output, source, shows_table=self.output.is_verbose or bool(source.damage))
+        member = source.log.name
+        self.output.show(
+            Report(
+                plan=[Note("rebuild.from-member", {"member": member}), Detail(Note("rebuild.kept", {"member": member}))]
+            )
+        )
         if self.request.action.needs_outage:
             self._mention_newer_backups(source.log)
 
@@ -60,7 +66,7 @@ class SourceReport:
 
     def advise_start(self, source: VerifiedSource) -> None:
         names = ", ".join(log.name for log in source.intact_logs)
-        self.output.say("quorum.startable", members=names, command=self.output.advice(RECOVER))
+        self.output.show(Report(cost=[NextStep.of("quorum.startable", RECOVER, members=names)]))
 
 
 def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:

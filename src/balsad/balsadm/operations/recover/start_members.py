@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import PlanChanged
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
@@ -32,10 +32,10 @@ def start_members(session: ClusterSession, hosts: Sequence[MemberHost], hung: Co
     def start_all(cluster: ClusterClient) -> None:
         # Without its data, a member would found an empty cluster.
         if not all(on_all(hosts, has_data)):
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
         # A hung member that has recovered since the survey may be needed for the quorum.
         if hung and any(member.is_healthy and member.name in hung for member in cluster.probe_if_up()):
-            raise Problem("plan-changed", code=REFUSED)
+            raise PlanChanged()
         on_all(hosts, start)
 
     run_action(session, Action(do=start_all, verify=lambda _: None, hosts=hosts), interrupted_operation(session))

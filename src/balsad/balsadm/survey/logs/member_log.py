@@ -2,21 +2,23 @@
 
 The supervisor is what starts the member, such as systemd or the kubelet. `log_ranking.py` selects the line.
 A visit to a failed member's host calls `diagnose_member`, and the command later prints all results with
-`say_diagnoses`. An operation that has waited for a member in vain does both with `report_member`.
+`describe_diagnoses`. An operation that has waited for a member in vain does both with `report_member`.
 """
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_log
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_repeated_stop
 from balsad.balsadm.texts import Note, Texts
@@ -53,44 +55,48 @@ class MemberDiagnosis:
     error: str = ""
     """Why the state or the log could not be read."""
 
-    def notes(self, texts: Texts) -> list[Note]:
-        """The sentences that report it."""
-        notes = []
-        if self.state:
-            notes.append(Note("diagnosis.state", {"member": self.member, "host": self.host, "state": self.state}))
-        if self.error:
-            notes.append(Note("diagnosis.unread", {"member": self.member, "reason": self.error}))
-        if self.log_line:
-            notes.append(Note("diagnosis.line", {"line": self.log_line}))
-        if self.message_id:
-            notes.append(Note("explain.means", {"text": texts(f"means.{self.message_id}")}))
-            notes.append(Note("explain.do", {"text": texts(f"do.{self.message_id}")}))
-        if self.log_command:
-            notes.append(Note("diagnosis.log", {"command": self.log_command}))
-        return notes
 
-    def say(self, output: Output) -> None:
-        for note in self.notes(output.text):
-            output.say(note.text_id, **note.facts)
-
-
-def say_diagnoses(output: Output, diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool) -> None:
-    """Print the diagnoses, grouped by cause. Each cause is explained once, after its last member.
+def describe_diagnoses(
+    texts: Texts, diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool, known: Collection[str] = ()
+) -> list[Item]:
+    """Explain each cause once, with the log of the first member that has it. The other members are evidence.
 
     `has_way_out`: the caller prints a repair command itself, so an explanation must not advise another one.
+    `known`: the log lines and the commands that the report has elsewhere.
     """
-    ordered = sorted(diagnoses, key=lambda diagnosis: diagnosis.message_id)
-    last_by_cause = {diagnosis.message_id: diagnosis for diagnosis in ordered}
-    for diagnosis in ordered:
-        if diagnosis is not last_by_cause[diagnosis.message_id]:
-            diagnosis = replace(diagnosis, message_id="")
-        for note in diagnosis.notes(output.text):
-            if not (has_way_out and _advises_repair(note)):
-                output.say(note.text_id, **note.facts)
+    by_cause: dict[str, list[MemberDiagnosis]] = {}
+    for diagnosis in diagnoses:
+        cause = diagnosis.message_id or without_time(diagnosis.log_line) or diagnosis.state
+        by_cause.setdefault(cause, []).append(diagnosis)
+
+    items: list[Item] = []
+    for group in by_cause.values():
+        first, members = group[0], ", ".join(diagnosis.member for diagnosis in group)
+        for diagnosis in group:
+            items += map(Detail, _evidence(diagnosis))
+            if diagnosis.error:
+                items.append(Note("diagnosis.unread", {"member": diagnosis.member, "reason": diagnosis.error}))
+        line = without_time(first.log_line)
+        if line and (line not in known or len(by_cause) > 1):
+            items.append(Brief(Note("diagnosis.logs", {"members": members, "line": line})))
+        elif first.state and not line:
+            items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
+        if first.message_id:
+            items.append(Indented(Note(f"means.{first.message_id}", {})))
+            if not (has_way_out and _REPAIR.search(texts(f"do.{first.message_id}"))):
+                items.append(Indented(Note(f"do.{first.message_id}", {})))
+        elif first.log_command and first.log_command not in known and (line or not has_way_out):
+            items.append(Brief(NextStep.of("diagnosis.log-of", first.log_command, member=first.member)))
+    return items
 
 
-def _advises_repair(note: Note) -> bool:
-    return note.text_id == "explain.do" and bool(_REPAIR.search(str(note.facts["text"])))
+def _evidence(diagnosis: MemberDiagnosis) -> Iterator[Note]:
+    if diagnosis.state:
+        yield Note("diagnosis.state", {"member": diagnosis.member, "host": diagnosis.host, "state": diagnosis.state})
+    if diagnosis.log_line:
+        yield Note("diagnosis.line", {"line": diagnosis.log_line})
+    if diagnosis.log_command:
+        yield Note("diagnosis.log", {"command": diagnosis.log_command})
 
 
 def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
@@ -137,8 +143,7 @@ def _with_error(diagnosis: MemberDiagnosis, error: LoggedError | None) -> Member
 def report_member(output: Output, host: MemberHost) -> dict[str, object]:
     """Print the diagnosis of a member for which an operation has waited in vain. Returns it for the JSON output."""
     diagnosis = diagnose_member(host, output.text)
-    for note in diagnosis.notes(output.text):
-        output.note(note.text_id, **note.facts)
+    output.show_failure(describe_diagnoses(output.text, [diagnosis], has_way_out=False))
     return asdict(diagnosis)
 
 

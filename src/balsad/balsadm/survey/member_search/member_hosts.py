@@ -91,11 +91,8 @@ def report_data_dir(output: Output, host: MemberHost) -> None:
     """Print a member's data dir and where that setting was found, unless it comes from the cluster file."""
     if not host.source:
         return
-    if host.is_lost:
-        text_id = "recover.data-lost"
-    else:
-        text_id = "recover.data"
-    output.say(text_id, member=host.name, host=host.place, path=host.data_dir, source=host.source)
+    fields = {"member": host.name, "host": host.place, "path": host.data_dir, "source": host.source}
+    output.say_detail("recover.data-lost" if host.is_lost else "recover.data", **fields)
 
 
 def has_data(host: MemberHost) -> bool:

@@ -100,6 +100,8 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
 
     if is_ours_first and _is_one_replaceable_member(facts, others):
         return replace(choice, command=RecoverMember(theirs.name, theirs.peer_url).line)
+    if choice.id is SituationId.WRITES_ELSEWHERE and not is_ours_first:
+        return choice.with_facts(variant="back")
     return choice
 
 

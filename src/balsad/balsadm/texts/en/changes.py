@@ -151,7 +151,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.database-unread": "The revision of the old database of {member} could not be read: {reason}",
     "rebuild.target-unread": "The backups could not be asked for the highest revision of the cluster: {reason}",
     "rebuild.journal-unread": "The journal {path} could not be read for the highest revision of the cluster: {reason}",
-    "finding.restore-not-recorded": "The new cluster could not be recorded in the backup target: {reason} Until the next backup, `latest` means the replaced cluster.",
+    "finding.restore-not-recorded": "The new cluster could not be recorded in the backup target ({reason}). Until the next backup, `latest` means the replaced cluster. Once the target works:",
     "timeline.reason-index": "the raft log began again, as after a restore",
     "problem.changes-not-compared": "Nothing was compared: not all changes before {name} are stored, or it was never verified (balsadm backup verify --restore-test {name}).",
     "problem.changes-nothing-before": "Nothing was compared: the timeline has no full backup before {name}. Take another backup first.",

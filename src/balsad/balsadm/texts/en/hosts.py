@@ -10,7 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.needs-root": "This user cannot read {path}, so balsadm needs root on this machine. Nothing was changed.",
     "recover.serves.disk-full": "{name} serves requests, but a disk is full.",
     "recover.serves.writes-elsewhere": "{name} serves requests, but lacks writes that another copy has.",
-    "recover.serves.two-histories": "{name} serves requests, but its data has two histories.",
+    "recover.serves.two-histories": "{name} serves requests, but its data has split into separate histories.",
     "recover.serves": "{name} serves requests, but it needs attention.",
     "recover.serves.skips-writes": "{name} serves reads, but members skip its writes.",
     "access.refused": "No access to {host} ({reason}). To test it: {command}",

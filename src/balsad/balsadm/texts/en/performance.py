@@ -132,7 +132,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.move-leader": "Transfer the leadership from {name} to a healthy follower",
     "leader.moved": "{name} is no longer the leader.",
     "leader.elsewhere": "{name} is not the leader; nothing was changed.",
-    "problem.no-successor": "No healthy follower can take over from {name}; nothing was changed. See balsadm status",
+    "problem.no-successor": "No healthy follower can take over from {name}; nothing was changed. For details: balsadm status",
     "guard.action.leader": "move the leadership away from {member}",
     "guard.done.leader": "moved the leadership away from {member}",
     "guard.why.slow-disk": "The disk of the leader {member} is slow.",

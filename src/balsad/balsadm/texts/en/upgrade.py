@@ -20,7 +20,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.upgrade-downgrade": "Enable the downgrade to {version}, and wait until every member has converted its data",
     "step.upgrade-verify": "Check the health of all members and the cluster version",
     "upgrade.ready": "The check found nothing that prevents the change to {release}.",
-    "upgrade.not-ready": "The check found {count} problem(s) for {release}. Nothing was changed.",
+    "upgrade.not-ready": "The check found {count} {count:problem|problems} for {release}. Nothing was changed.",
     "upgrade.up-to-date": "The selected members already run {release}. Nothing was changed.",
     "upgrade.nothing-pending": "No upgrade is waiting to be finalized. Nothing was changed.",
     "upgrade.switched": "{member}: {old} -> {new}",

@@ -151,7 +151,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.database-unread": "无法读取 {member} 的旧数据库的修订版本：{reason}",
     "rebuild.target-unread": "无法从备份中获知集群的最高修订版本：{reason}",
     "rebuild.journal-unread": "无法从操作日志 {path} 读取集群的最高修订版本：{reason}",
-    "finding.restore-not-recorded": "无法在备份目标中记录新集群：{reason} 在下一次备份之前，`latest` 仍指被替换的集群。",
+    "finding.restore-not-recorded": "无法在备份目标中记录新集群（{reason}）。在下一次备份之前，`latest` 仍指被替换的集群。备份目标恢复后请运行：",
     "timeline.reason-index": "raft 日志重新开始，通常是因为执行过恢复",
     "problem.changes-not-compared": "没有进行任何比对：{name} 之前的变更未全部存储，或该备份从未通过验证（balsadm backup verify --restore-test {name}）。",
     "problem.changes-nothing-before": "没有进行任何比对：该时间线在 {name} 之前没有完整备份。请先再做一次备份。",

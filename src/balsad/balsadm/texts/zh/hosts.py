@@ -10,7 +10,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.needs-root": "当前用户无法读取 {path}，因此 balsadm 在本机上需要 root 权限。未做任何更改。",
     "recover.serves.disk-full": "{name} 仍在处理请求，但有磁盘已满。",
     "recover.serves.writes-elsewhere": "{name} 仍在处理请求，但缺少另一份副本中的写入。",
-    "recover.serves.two-histories": "{name} 仍在处理请求，但其数据存在两份历史。",
+    "recover.serves.two-histories": "{name} 仍在处理请求，但其数据已分裂为不同的历史。",
     "recover.serves": "{name} 仍在处理请求，但需要处理。",
     "recover.serves.skips-writes": "{name} 仍在处理读请求，但有成员跳过写入。",
     "access.refused": "balsadm 缺少对 {host} 的访问权限（{reason}）。测试命令：{command}",

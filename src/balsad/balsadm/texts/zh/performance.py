@@ -132,7 +132,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.move-leader": "把 leader 从 {name} 转移到健康的 follower",
     "leader.moved": "{name} 已不再是 leader。",
     "leader.elsewhere": "{name} 不是 leader，未做任何更改。",
-    "problem.no-successor": "没有可以接替 {name} 的健康 follower，未做任何更改。请查看 balsadm status",
+    "problem.no-successor": "没有可以接替 {name} 的健康 follower，未做任何更改。查看详情：balsadm status",
     "guard.action.leader": "把 leader 从 {member} 转移走",
     "guard.done.leader": "已把 leader 从 {member} 转移走",
     "guard.why.slow-disk": "leader {member} 的磁盘慢。",

@@ -29,7 +29,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.roll-learner": "{member} 是 learner。请先提升或移除它。",
     "problem.roll-unhealthy": "{member} 不健康（{state}），此时重启成员不安全。请运行 `balsadm doctor`。",
     "problem.roll-alarm": "集群存在告警（成员：{members}）。请先处理；`balsadm doctor` 会给出方法。",
-    "problem.roll-timeout": "{member} 未能在 {seconds} 秒内恢复健康并追上进度。请查看 balsadm doctor",
+    "problem.roll-timeout": "{member} 未能在 {seconds} 秒内恢复健康并追上进度。查看详情：balsadm doctor",
     "roll.exited": "{member} 已退出，且其进程管理器不会再启动它。",
     "problem.roll-other-data": "{member} 重启后的修订版本为 {found}，而重启前为 {expected}：它使用了其他数据启动。请停止它，修正配置中的数据目录后重新启动，然后运行 `balsadm doctor`。",
     "problem.forces-new-cluster": "{member} 的配置启用了 force-new-cluster，下次启动会移除所有其他成员。未做任何更改。请从配置中删除它，或运行 `balsadm restart --unset force-new-cluster`。",

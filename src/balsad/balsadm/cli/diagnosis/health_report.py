@@ -1,0 +1,91 @@
+"""The state of a cluster and its findings as a report, for `doctor`, `status` and `recover`. Pure functions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
+from balsad.balsadm.cluster.verdict import ClusterState
+from balsad.balsadm.output.failure import way_out
+from balsad.balsadm.output.faults import evidence_of
+from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
+from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.table.actions import AddOnHost
+from balsad.balsadm.survey.table.case import Case
+from balsad.balsadm.survey.table.member_condition import Answers, Condition
+from balsad.balsadm.texts import Note, Texts
+
+_STATE_COLORS: Final = {
+    ClusterState.HEALTHY: Color.GOOD,
+    ClusterState.SINGLE: Color.GOOD,
+    ClusterState.DEGRADED: Color.WARNING,
+    ClusterState.AT_RISK: Color.WARNING,
+    ClusterState.PARTLY_VISIBLE: Color.WARNING,
+}
+_SAID_BY_HEADLINE: Final = ("no-leader", "needs-operator")
+
+
+def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> Headline:
+    """The verdict on the members, in one sentence."""
+    health = cluster_health(members)
+    state = facts.state or health.state
+    if state is ClusterState.NO_QUORUM and Case(facts, Answers()).have_quorum(Condition.NOT_LISTENING):
+        state = ClusterState.UNKNOWN  # a firewall may reject only this machine
+    fields = {
+        "name": name,
+        "alive": health.healthy_voters,
+        "count": health.voters,
+        "may_fail": health.can_lose,
+        "leader": cluster_status(members).leader or "-",
+        "alarms": ", ".join(sorted({alarm for _, alarm in health.alarms})),
+    }
+    return Headline(Note(f"status.{state}", fields), _STATE_COLORS.get(state, Color.ERROR))
+
+
+def fault_headline(texts: Texts, state: Headline, situation_id: str) -> Headline:
+    """The first line about a cluster that has a fault. Members that all respond do not make it healthy."""
+    text_id, name = f"recover.serves.{situation_id}", state.note.facts["name"]
+    if text_id in texts and state.color is not Color.ERROR:
+        return Headline(Note(text_id, {"name": name}), Color.WARNING)
+    if state.color is Color.GOOD:
+        return Headline(Note("recover.serves", {"name": name}), Color.WARNING)
+    return state
+
+
+def below_headline(findings: Iterable[Finding]) -> list[Finding]:
+    """The findings and their symptoms, without those that the headline states."""
+    parts = (part for cause in findings for part in (cause, *cause.symptoms))
+    return [part for part in parts if part.id not in _SAID_BY_HEADLINE]
+
+
+def quoted_lines(findings: Iterable[Finding]) -> set[str]:
+    """The lines of the members' logs that these findings quote."""
+    return {
+        evidence["reason"] for evidence in map(evidence_of, below_headline(findings)) if evidence.get("id") == "exited"
+    }
+
+
+def findings_report(texts: Texts, findings: Iterable[Finding]) -> Report:
+    """List the faults that have a common way out, which follows once. Any other finding stays with its remedy."""
+    faults: list[Finding] = []
+    without_remedy: list[Item] = []
+    steps: list[NextStep | Finding] = []
+    for finding in findings:
+        if isinstance(situation := finding.facts.get("situation"), Mapping):
+            faults.append(finding)
+            steps += way_out(texts, situation, finding.remedy, finding.otherwise)
+        elif finding.remedy:
+            steps.append(finding)
+        else:
+            without_remedy.append(finding)
+    return Report(situation=[Indented(Faults(below_headline(faults))), *without_remedy], next_steps=steps)
+
+
+def redundancy_steps(facts: Facts) -> list[NextStep]:
+    """Two voters are less available than one. It is no finding, because a cluster may be that small on purpose."""
+    if len(facts.members) == len(facts.voters) == 2 and all(member.is_alive for member in facts.members):
+        return [NextStep.of("doctor.two-voters", AddOnHost("NAME", "HOST").line, can_wait=True)]
+    return []

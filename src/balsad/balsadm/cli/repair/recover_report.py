@@ -1,0 +1,128 @@
+"""What `balsadm recover` says about each survey of a run, as reports. It prints and reads nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from dataclasses import asdict, replace
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cli.diagnosis.health_report import (
+    below_headline,
+    fault_headline,
+    findings_report,
+    quoted_lines,
+    redundancy_steps,
+)
+from balsad.balsadm.output.failure import way_out
+from balsad.balsadm.output.faults import evidence_of
+from balsad.balsadm.output.report import Detail, Faults, Headline, Indented, Item, NextStep, Report
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.table.actions import Operate
+from balsad.balsadm.survey.table.members import rejoin_action
+from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
+from balsad.balsadm.texts import Note, Texts
+
+_WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE)
+
+
+class RecoverReport:
+    """It remembers what it has said, so that a later survey adds only what has changed."""
+
+    def __init__(self, texts: Texts) -> None:
+        self._texts = texts
+        self._headline: Headline | None = None
+        self._faults: dict[Hashable, Finding] = {}
+
+    def diagnosis(self, state: Headline, findings: Sequence[Finding], situation: Situation) -> Report:
+        """What is wrong. Between two repairs, the state of the cluster is only evidence."""
+        headline = state
+        if situation.id is not SituationId.REPLACEMENT:
+            headline = fault_headline(self._texts, state, situation.id)
+        is_news = self._headline is None or (situation.action is None and headline != self._headline)
+        if is_news:
+            self._headline = headline
+        new = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
+        self._faults |= new
+        faults = Faults(list(new.values()))
+        return Report(situation=[headline, Indented(faults)] if is_news else [Detail(headline), faults])
+
+    def repair(self, situation: Situation, action: Operate, command: str, *, is_dry_run: bool = False) -> Report:
+        """The heading of a plan. `command` would run that repair alone."""
+        runs = Note("recover.runs", {"command": command})
+        plan: list[Item] = [runs if is_dry_run else Detail(runs)]
+        reason, *others = self.choices(situation)
+        if situation.id in _WITHOUT_FINDING:
+            plan.append(replace(reason, command=""))
+        elif (text_id := f"repair.{action.command}") in self._texts:
+            plan.append(Note(text_id, asdict(action)))
+        return Report(plan=plan, cost=others if situation.id is SituationId.MORE_ELSEWHERE else ())
+
+    def choices(self, situation: Situation) -> list[NextStep]:
+        """The complete command for each answer."""
+        steps = way_out(self._texts, situation.fields, situation.command, situation.otherwise)
+        if situation.way_back:
+            steps.append(NextStep.of("copy.way-back", situation.way_back))
+        if situation.objects and situation.action is None:
+            return [*situation.objects.next_steps(situation.members[0]), *steps]
+        return steps
+
+    def hand_over(self, facts: Facts, situation: Situation, *, has_failed: bool) -> Report:
+        """Why only the operator can continue, and how. `has_failed`: the repair has been tried."""
+        diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
+        has_way_out = not has_failed or bool(situation.otherwise)
+        steps = self.choices(persisting(facts, situation) if has_failed else situation)
+        known = {*quoted_lines(self._faults.values()), *(step.command for step in steps)}
+        causes = describe_diagnoses(self._texts, diagnoses, has_way_out=has_way_out, known=known)
+        return Report(situation=causes, next_steps=steps)
+
+    def conclusion(self, state: Headline, facts: Facts, findings: Sequence[Finding], *, has_changed: bool) -> Report:
+        """The end of a run after which the cluster serves, and no repair applies."""
+        unverified = ", ".join(member.name for member in facts.unverified_members)
+        has_errors = any(finding.severity == "error" for finding in findings)
+        lines: list[Item] = [state]
+        if facts.has_errors:
+            lines = [fault_headline(self._texts, state, SituationId.UNEXPLAINED)]
+        elif unverified and not has_changed:
+            lines = [Note("recover.unverified", {"name": state.note.facts["name"], "members": unverified})]
+        found = findings_report(self._texts, findings)
+        lines += found.situation
+        if not has_changed and not has_errors:
+            lines.append(Note("recover.nothing", {}))
+        if all(member.revision == 1 for member in facts.responding):
+            lines.append(Note("recover.never-written", {}))
+
+        steps = [*found.next_steps, *redundancy_steps(facts)]
+        if facts.missing_members is None:  # otherwise a finding says it
+            for server in facts.unlisted_servers:
+                steps.append(NextStep.of("recover.unlisted", rejoin_action(facts, server).line, name=server.name))
+        return Report(result=lines, next_steps=steps)
+
+
+def errors_in(findings: Sequence[Finding]) -> list[Finding]:
+    return [finding for finding in below_headline(findings) if finding.severity == "error"]
+
+
+def persisting(facts: Facts, situation: Situation) -> Situation:
+    """The situation after its repair has changed nothing."""
+    logs = [member.host.log_command for member in facts.members if member.name in situation.members]
+    command = next(filter(None, logs), "") if situation.command == RECOVER else ""
+    return replace(situation, id=SituationId.PERSISTS, command=command)
+
+
+def _identity(finding: Finding) -> Hashable:
+    """A member that keeps failing for one reason has one fault, whether it is seen running or stopped."""
+    if evidence := evidence_of(finding):
+        return finding.key, evidence["id"], evidence.get("variant"), evidence["reason"]
+    return finding.key, finding.facts.get("state"), finding.facts.get("other")
+
+
+def _explains(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
+    """Whether to show a member's diagnosis with this situation."""
+    if situation.id is SituationId.CLONE:  # its log shows only symptoms, and their advice leads away
+        return False
+    is_involved = diagnosis.member in situation.members
+    if has_failed:
+        return is_involved or not situation.members
+    return is_involved and bool(diagnosis.log_line) and not situation.question

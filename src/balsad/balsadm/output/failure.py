@@ -1,0 +1,31 @@
+"""What to do after a failure or a refusal, as next steps. Pure functions."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.output.report import NextStep
+from balsad.balsadm.texts import Note, Texts
+
+
+def way_out(texts: Texts, situation: Mapping[str, object], command: str, *others: str) -> list[NextStep]:
+    """The commands of a situation, given by its fields, each below its condition."""
+    first = NextStep(Note(texts.variant("situation", situation), situation), command)
+    otherwise = Note(texts.otherwise_id({"situation": situation}), {})
+    return [first, *(NextStep(otherwise, other) for other in others if other)]
+
+
+def alternatives(texts: Texts, commands: Sequence[str]) -> list[NextStep]:
+    """Commands that have no condition of their own, best first, each below what it is for."""
+    steps = []
+    for command in map(NextCommand, commands):
+        if (text_id := f"next.{command.subcommand}") in texts:
+            condition = Note(text_id, {})
+        elif command.description_id:
+            effect = "next.changes" if command.changes else "next.reads"
+            condition = Note(effect, {"description": Note(command.description_id, {})})
+        else:
+            condition = Note("next.first" if command == commands[0] else "next.other", {"command": command})
+        steps.append(NextStep(condition, command))
+    return steps
