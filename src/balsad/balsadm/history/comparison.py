@@ -128,6 +128,8 @@ class Comparison:
     """The histories parted at or after this revision. None if no key shows a common history."""
     conflicts: Sequence[bytes] = ()
     shares_v2_keys: bool = False
+    leased: frozenset[bytes] = frozenset()
+    """The own keys, deleted keys and conflicts that have a lease wherever they exist."""
 
     @property
     def is_related(self) -> bool:
@@ -146,7 +148,13 @@ def compare(ours: KeySet, theirs: KeySet) -> Comparison:
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
-    return Comparison(ours=our_side, theirs=their_side, common=common, conflicts=sorted(conflicts))
+    leased = {*our_side.leased, *their_side.leased}
+    for key in (*conflicts, *our_side.deleted, *their_side.deleted):
+        if all(entry is None or entry.is_leased for entry in (ours.entry(key), theirs.entry(key))):
+            leased.add(key)
+    return Comparison(
+        ours=our_side, theirs=their_side, common=common, conflicts=sorted(conflicts), leased=frozenset(leased)
+    )
 
 
 def with_v2(comparison: Comparison, ours: KeySet, theirs: KeySet) -> Comparison:

@@ -4,14 +4,47 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.history.objects import ROOT, directory_of
+from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
+from balsad.balsadm.texts import Note
 
 _FIRST_SEGMENT: Final = re.compile(r".[^/]*/|.[^:._|#-]*[:._|#-]", re.DOTALL)
 _NAMED_MAX: Final = 3
+_TALLIED_MAX: Final = 4
 _NAME_CHARS_MAX: Final = 60
+
+
+@dataclass(frozen=True, slots=True)
+class KeyTally:
+    """Keys as a user thinks of them: by prefix, and Kubernetes objects by kubectl's name of their kind."""
+
+    count: int
+    groups: tuple[tuple[str, int], ...]
+    """The largest ones."""
+
+    @classmethod
+    def of(cls, keys: Iterable[bytes], without: Collection[bytes] = ()) -> KeyTally:
+        groups = group_keys(key for key in keys if key not in without)
+        named = tuple((_kubectl_name(prefix), count) for prefix, count in groups[:_TALLIED_MAX])
+        return cls(sum(count for _, count in groups), named)
+
+    @property
+    def fields(self) -> dict[str, object]:
+        """`count` and `prefixes`, for a message."""
+        named = ", ".join(f"{name} ({count:,})" for name, count in self.groups)
+        others = self.count - sum(count for _, count in self.groups)
+        return {
+            "count": self.count,
+            "prefixes": Note("keys.cut", {"named": named, "count": others}) if others else named,
+        }
+
+
+def _kubectl_name(prefix: str) -> str:
+    directory = prefix.removeprefix(f"{ROOT}/")
+    return kind_name(directory.rstrip("/")) if directory not in ("", prefix) else prefix
 
 
 def group_keys(keys: Iterable[bytes]) -> list[tuple[str, int]]:

@@ -4,31 +4,31 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.history.lost_objects import find_lost_objects
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.operations.engine.loss_report import ways_back
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.texts import Note
 
 
-def say_given_up(output: Output, files: Sequence[DataCopy]) -> None:
-    """Before the plan, name the keys that remain only in these files."""
-    for copy in _with_lost_keys(files):
-        output.say("copy.given-up", name=copy.name, count=len(copy.own_keys), prefixes=describe_keys(copy.own_keys))
+def cost_of_giving_up(files: Sequence[DataCopy]) -> Report:
+    """Name the keys that remain only in these files."""
+    copies = [*_with_lost_keys(files), *(copy for copy in files if copy.is_possible_loss and not copy.continued_by)]
+    return Report(
+        cost=[Note("copy.given-up", {"name": copy.name, **KeyTally.of(copy.own_keys).fields}) for copy in copies]
+    )
 
 
-def advise_merges(output: Output, files: Sequence[DataCopy]) -> None:
-    """After the repair, say how to get those keys back."""
+def ways_to_merge(files: Sequence[DataCopy]) -> Report:
+    """Say how to get those keys back after the repair."""
+    steps: list[NextStep] = []
     for copy in _with_lost_keys(files):
         assert copy.comparison is not None, "it has own keys"
-        if objects := find_lost_objects(copy.comparison.theirs):
-            for line in objects.lines(copy.name, output.text, output.advice):
-                output.line(line)
-        elif copy.comparison.common is not None and copy.is_trusted:
-            command = output.advice(command_line("balsadm", "restore", copy.name, "--merge"))
-            output.say("copy.merge", name=copy.name, command=command)
-        else:
-            output.say("key-loss.by-prefix", copy=command_line(copy.name))
+        can_be_merged = copy.comparison.common is not None and copy.is_trusted
+        objects = find_lost_objects(copy.comparison.theirs)
+        steps += ways_back(copy.name, objects, Note("copy.merge", {"name": copy.name}) if can_be_merged else None)
+    return Report(next_steps=steps)
 
 
 def _with_lost_keys(files: Sequence[DataCopy]) -> list[DataCopy]:

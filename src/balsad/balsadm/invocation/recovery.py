@@ -27,7 +27,7 @@ from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import DelegatedContext
-from balsad.balsadm.invocation.given_up_files import advise_merges, say_given_up
+from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_merge
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
@@ -226,21 +226,21 @@ class Recovery:
         files = files_given_up(report.facts, self.answers.source)
         if not self.answers.source:
             files = [copy for copy in files if copy.is_settled]
-        say_given_up(self.output, files)
+        self.output.show(cost_of_giving_up(files))
         self._operate(report, situation, action)
         if files and action in self.attempted and not self.output.code and not self.context.flags.on("dry-run"):
-            advise_merges(self.output, files)
+            self.output.show(ways_to_merge(files))
             with self.output.muted(), suppress(Problem):  # without the record, the next survey reports them again
                 settle_after_rebuild(self.context, files)
 
     def _keep_current(self, report: Report) -> None:
         declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
-        say_given_up(self.output, declined)
+        self.output.show(cost_of_giving_up(declined))
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
-            advise_merges(self.output, declined)
+            self.output.show(ways_to_merge(declined))
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
     def _operate(self, report: Report, situation: Situation, action: Operate) -> None:

@@ -233,7 +233,7 @@ def test_damaged_copies_of_the_clusters_past_are_named_without_an_alarm(tmp_path
 
     printed = checked.out + checked.error
     assert checked.code == 0, printed
-    for expected in ("no-wal/member has 1 key(s): /jobs/", "no-wal/member/wal (", "neither/member ("):
+    for expected in ("no-wal/member has 1 key: /jobs/", "no-wal/member/wal (", "neither/member ("):
         assert expected in printed
 
 

@@ -157,7 +157,7 @@ def test_a_member_of_another_history_without_a_key_of_its_own_loses_no_key():
 def test_keys_that_may_have_expired_are_counted_and_need_no_consent():
     kept = corrected(CLUSTER, shared().fork(10).beat(9), shared().create("/events/", 2, lease=7))
 
-    assert (kept.history(MEMBER), kept.losses[0].leased_count) == (Match.SAME, 2)
+    assert (kept.history(MEMBER), kept.losses[0].own.count, kept.losses[0].own.tally.count) == (Match.SAME, 2, 0)
 
 
 def test_of_the_members_of_one_history_only_the_furthest_is_compared():

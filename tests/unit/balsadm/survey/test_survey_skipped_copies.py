@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.cli.repair.copy_table import show_copies
+from balsad.balsadm.cli.diagnosis.copy_report import note_copies
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
@@ -82,6 +82,6 @@ def test_the_users_of_a_copy_without_lost_keys_are_not_dropped_silently(cluster_
     comparison = compare(replace(keys, users=cluster_users), keys)
     copy = DataCopy(kind=CopyKind.DIRECTORY, name="/old", relation=Relation.CONTAINED, comparison=comparison)
 
-    show_copies(output, survey("up", copies=(copy,)), ())
+    note_copies(output, survey("up", copies=(copy,)), ())
 
-    assert [call.args[0] for call in output.note.call_args_list] == notes
+    assert [call.args[0] for call in output.note_once.call_args_list] == notes

@@ -17,7 +17,7 @@ from balsad.balsadm.texts.en import TEXTS
 PREFIXES = {
     **dict.fromkeys(("Problem", "os_errors_as", "unknown"), "problem."),
     **dict.fromkeys(("say", "say_in", "note", "Note", "progress", "text", "texts", "_texts", "_text"), ""),
-    **dict.fromkeys(("say_detail", "note_detail", "note_once"), ""),
+    **dict.fromkeys(("say_detail", "note_detail", "note_once", "status"), ""),
     **dict.fromkeys(("ConsentMissing", "LocalCopyDamaged", "BackupNotPermitted", "SnapshotDamaged"), "problem."),
     **dict.fromkeys(("find", "Finding"), "finding."),
 }
@@ -57,6 +57,8 @@ def parse_call(call):
     name = getattr(call.func, "id", None) or getattr(call.func, "attr", None)
     receiver = ast.unparse(call.func.value) if isinstance(call.func, ast.Attribute) else ""
     keywords = {keyword.arg: keyword.value for keyword in call.keywords}
+    if (receiver, name) == ("NextStep", "of"):
+        return "Note", literals(call.args[0]), None if None in keywords else {"command", *keywords}
     if name not in PREFIXES or (name == "find" and not receiver.endswith("output")):
         return name, [], None
     if name == "Finding":

@@ -24,6 +24,7 @@ from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
+from balsad.balsadm.survey.table.situation import Situation, SituationId
 from balsad.balsadm.texts import Texts
 
 
@@ -37,8 +38,8 @@ def run(context: Context) -> None:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
     inspects_hosts = bool(ids) or not context.flags.on("skip-hosts")
     report = examine(context, ids, inspects_hosts=inspects_hosts, root=context.flag("root") or "/")
+    situation = Situation(SituationId.UNEXPLAINED) if ids else situations(report.facts)[0]
     if not ids:
-        situation = situations(report.facts)[0]
         output.result["situation"] = situation.id.value
         report = replace(report, findings=with_way_out_first(report.findings, situation))
     unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
@@ -52,7 +53,7 @@ def run(context: Context) -> None:
     ]
     output.record(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
-    output.show(doctor_report(context.text, connection.label, report, str(output.result.get("situation", ""))))
+    output.show(doctor_report(context.text, connection.label, report, situation))
     say_unread(output, report.facts, report.facts.unread)
     if report.facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
@@ -70,17 +71,22 @@ def run(context: Context) -> None:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
 
 
-def doctor_report(texts: Texts, name: str, examination: Examination, situation_id: str) -> Report:
+def doctor_report(texts: Texts, name: str, examination: Examination, situation: Situation) -> Report:
     """The findings, below the verdict if one of them is an error."""
     facts, findings = examination.facts, examination.findings
-    found = findings_report(texts, findings)
+    found = findings_report(texts, findings, situation.copies)
     lines = list(found.situation)
+    if situation.copies and facts.are_copies_read:
+        from balsad.balsadm.cli.diagnosis.copy_report import describe_copies  # late: `status` imports this module
+
+        lines += describe_copies(facts.copies, situation.copies)
+    objects = situation.objects.next_steps(situation.members[0]) if situation.objects else ()
     has_way_out = any("situation" in finding.facts and finding.remedy for finding in findings)
     if examination.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
-        lines.insert(0, fault_headline(texts, state_headline(name, facts, examination.members), situation_id))
+        lines.insert(0, fault_headline(texts, state_headline(name, facts, examination.members), situation.id))
     diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
     lines += describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings))
-    return Report(situation=lines, next_steps=[*found.next_steps, *redundancy_steps(facts)])
+    return Report(situation=lines, next_steps=[*objects, *found.next_steps, *redundancy_steps(facts)])
 
 
 def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:

@@ -12,6 +12,7 @@ from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
 from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table.actions import AddOnHost
 from balsad.balsadm.survey.table.case import Case
@@ -61,6 +62,12 @@ def below_headline(findings: Iterable[Finding]) -> list[Finding]:
     return [part for part in parts if part.id not in _SAID_BY_HEADLINE]
 
 
+def beside_copies(findings: Iterable[Finding], copies: Sequence[DataCopy]) -> list[Finding]:
+    """Without the finding that the description of these copies would repeat."""
+    are_counted = any(copy.comparison is not None for copy in copies)
+    return [finding for finding in findings if not (are_counted and finding.id == "data-elsewhere")]
+
+
 def quoted_lines(findings: Iterable[Finding]) -> set[str]:
     """The lines of the members' logs that these findings quote."""
     return {
@@ -68,7 +75,7 @@ def quoted_lines(findings: Iterable[Finding]) -> set[str]:
     }
 
 
-def findings_report(texts: Texts, findings: Iterable[Finding]) -> Report:
+def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[DataCopy] = ()) -> Report:
     """List the faults that have a common way out, which follows once. Any other finding stays with its remedy."""
     faults: list[Finding] = []
     without_remedy: list[Item] = []
@@ -81,7 +88,9 @@ def findings_report(texts: Texts, findings: Iterable[Finding]) -> Report:
             steps.append(finding)
         else:
             without_remedy.append(finding)
-    return Report(situation=[Indented(Faults(below_headline(faults))), *without_remedy], next_steps=steps)
+    return Report(
+        situation=[Indented(Faults(beside_copies(below_headline(faults), copies))), *without_remedy], next_steps=steps
+    )
 
 
 def redundancy_steps(facts: Facts) -> list[NextStep]:

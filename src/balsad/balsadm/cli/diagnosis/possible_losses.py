@@ -3,24 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import asdict
 
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.history.key_groups import KeyTally
+from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Detail, NextStep, Report
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList
+from balsad.balsadm.texts import Note
 
 
 def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
     """Name the keys, also as `result.possible_losses`. Of the copies of one history, only the last is named."""
     losses = output.result["possible_losses"] = []
     for copy in copies:
+        command = command_line("balsadm", "diff", "--from", copy.name)
+        if copy.is_possible_loss or copy.is_marked:
+            output.withdraw(command)  # the note of an earlier survey is outdated
         if copy.continued_by or copy.is_settled:
             continue
         if copy.is_possible_loss:
             keys = KeyList.of(copy.own_keys)
-            command = output.advice(command_line("balsadm", "diff", "--from", copy.name))
-            output.note("copy.unproven", name=copy.name, count=keys.count, prefixes=keys.summary, command=command)
-            losses.append({**copy.fields, "keys": asdict(keys), "command": command})
+            fields = {"name": copy.name, **KeyTally.of(copy.own_keys).fields}
+            listing = list_keys(Note("copy.only", fields), keys)
+            step = NextStep(Note("copy.unproven", fields), command, can_wait=True)
+            output.show(Report(result=list(map(Detail, listing)), next_steps=[step]))
+            losses.append({**copy.fields, "keys": keys.as_result(), "command": output.advice(command)})
         if copy.has_db_only and copy.relation is Relation.CONTAINED and copy.kind is not CopyKind.MEMBER:
-            output.note("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
+            output.note_once("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))

@@ -13,10 +13,10 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cli.diagnosis.copy_report import note_copies
 from balsad.balsadm.cli.diagnosis.doctor import say_unread
 from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.repair.copy_table import show_copies
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in, persisting
 from balsad.balsadm.cli.repair.reporting import say_backups
 from balsad.balsadm.doctor.health import Report as Examination
@@ -76,11 +76,11 @@ class _Terminal:
         ignored = [finding for finding in ignored_flags(report.visits) if finding.about in situation.members]
         faults = [*errors_in(report.findings), *ignored]
         if report.members:
-            self.output.show(self._report.diagnosis(self._state(report), faults, situation))
+            self.output.show(self._report.diagnosis(self._state(report), report.facts, faults, situation))
         else:
             self._say_not_found(report)
             self.output.show(Report(situation=[Faults(faults)]))
-        show_copies(self.output, report.facts, situation.copies)
+        note_copies(self.output, report.facts, situation.copies)
 
     def _state(self, report: Examination) -> Headline:
         return state_headline(self.context.session.connection.label, report.facts, report.members)
@@ -154,6 +154,6 @@ class _Terminal:
         self.output.record(*report.findings)
         self.output.show(self._report.conclusion(self._state(report), facts, report.findings, has_changed=has_changed))
         say_unread(self.output, facts, [unread for unread in facts.unread if unread.source in _MAY_HIDE_FAULTS])
-        show_copies(self.output, facts, ())
+        note_copies(self.output, facts, ())
         if has_changed:
             say_backups(self.context, self._began)

@@ -7,8 +7,10 @@ from dataclasses import asdict, replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.cli.diagnosis.copy_report import describe_copies
 from balsad.balsadm.cli.diagnosis.health_report import (
     below_headline,
+    beside_copies,
     fault_headline,
     findings_report,
     quoted_lines,
@@ -17,11 +19,12 @@ from balsad.balsadm.cli.diagnosis.health_report import (
 from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Detail, Faults, Headline, Indented, Item, NextStep, Report
+from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.members import rejoin_action
-from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
+from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 from balsad.balsadm.texts import Note, Texts
 
 _WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE)
@@ -33,9 +36,10 @@ class RecoverReport:
     def __init__(self, texts: Texts) -> None:
         self._texts = texts
         self._headline: Headline | None = None
+        self._copies: list[Item] = []
         self._faults: dict[Hashable, Finding] = {}
 
-    def diagnosis(self, state: Headline, findings: Sequence[Finding], situation: Situation) -> Report:
+    def diagnosis(self, state: Headline, facts: Facts, findings: Sequence[Finding], situation: Situation) -> Report:
         """What is wrong. Between two repairs, the state of the cluster is only evidence."""
         headline = state
         if situation.id is not SituationId.REPLACEMENT:
@@ -45,8 +49,16 @@ class RecoverReport:
             self._headline = headline
         new = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
         self._faults |= new
-        faults = Faults(list(new.values()))
-        return Report(situation=[headline, Indented(faults)] if is_news else [Detail(headline), faults])
+        faults = Faults(beside_copies(new.values(), situation.copies))
+        copies = self._new_copies(facts, situation.copies)
+        if situation.question is Question.HISTORY and situation.action is not None:
+            copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
+        lines: list[Item] = [headline, Indented(faults)] if is_news else [Detail(headline), faults]
+        return Report(situation=[*lines, *copies])
+
+    def _new_copies(self, facts: Facts, choices: Sequence[DataCopy]) -> list[Item]:
+        earlier, self._copies = self._copies, describe_copies(facts.copies, choices)
+        return [] if self._copies == earlier else self._copies
 
     def repair(self, situation: Situation, action: Operate, command: str, *, is_dry_run: bool = False) -> Report:
         """The heading of a plan. `command` would run that repair alone."""
@@ -87,7 +99,7 @@ class RecoverReport:
         elif unverified and not has_changed:
             lines = [Note("recover.unverified", {"name": state.note.facts["name"], "members": unverified})]
         found = findings_report(self._texts, findings)
-        lines += found.situation
+        lines += [*found.situation, *self._new_copies(facts, ())]
         if not has_changed and not has_errors:
             lines.append(Note("recover.nothing", {}))
         if all(member.revision == 1 for member in facts.responding):

@@ -76,7 +76,10 @@ def _missed_keys(copy: DataCopy) -> dict[str, object]:
     if copy.comparison is None or not copy.comparison.theirs.own_count:
         return {}
     theirs = copy.comparison.theirs  # the copy's side
-    return {"state": "keys", "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
+    fields = {"state": "keys", "count": theirs.own_count, "prefixes": describe_keys([*theirs.own, *theirs.own_v2])}
+    if theirs.leased and (keys := copy.own_keys):
+        fields |= {"variant": "leased", "leased": len(theirs.leased), "permanent": describe_keys(keys)}
+    return fields
 
 
 def members_missing(facts: Facts) -> Iterator[Finding]:

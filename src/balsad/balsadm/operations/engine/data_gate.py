@@ -20,7 +20,6 @@ from typing import Final
 from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import PlanChanged, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.verdict import quorum_of
@@ -32,16 +31,18 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
-from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys, say_lost_keys
+from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
+from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.output.report import Item, NextStep, Report
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.write_loss.compared_kept import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
-from balsad.balsadm.survey.write_loss.lost_writes import Bound, LossKind, LostWrites, V2Loss
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss
+from balsad.balsadm.texts import Note
 
 LOST_WRITES: Final = "lost_writes"
 """The journal fact with the confirmed statement, and the field of the JSON result."""
@@ -86,6 +87,10 @@ class _Assessment:
     is_serving: bool
     """Whether members whose data is yet to be moved have a quorum."""
 
+    @property
+    def statement(self) -> list[Item]:
+        return describe_lost_writes(self.lost, [position.name for position in self.positions if position.has_writes])
+
 
 class DataGate:
     def __init__(self, cluster: ClusterClient, journal: Journal, output: Output) -> None:
@@ -93,6 +98,7 @@ class DataGate:
         self._journal = journal
         self._output = output
         self._was_serving = False
+        self._stated: list[Item] = []
         self._watches: dict[tuple[str, str], ProcessWatch] = {}
         """The members and IDs of silent processes that were seen to keep running."""
         self._unread: list[str] = []
@@ -124,11 +130,11 @@ class DataGate:
         was_implied = displacement.stops_cluster and LOST_WRITES not in self._journal.facts
         is_greater = not was_implied and bool(assessment.lost.beyond(self._announced))
         self._announced, self._was_serving = assessment.lost, assessment.is_serving
-        self._report(assessment)
-        for loss in assessment.lost.keys:
-            say_lost_keys(self._output, loss)
+        self._output.result[LOST_WRITES] = assessment.lost.as_result()
+        self._stated = assessment.statement
         if unread := [position.name for position in assessment.positions if position.is_reported]:
-            self._output.say("operation.files-unread", members=", ".join(unread))
+            self._stated.append(Note("operation.files-unread", {"members": ", ".join(unread)}))
+        self._output.show(Report(cost=self._stated))
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
 
     def require_unchanged(self, displacement: Displacement) -> None:
@@ -180,15 +186,9 @@ class DataGate:
             if (host := host_of.get(loss.members[0])) is None:
                 continue
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
-            if loss.objects is not None:
-                if loss.own.count or loss.conflicts.count:
-                    steps += loss.objects.next_steps(copy, can_wait=True)
-            elif loss.can_be_merged:
-                command = command_line("balsadm", "restore", copy, "--merge")
-                steps.append(NextStep.of("key-loss.merge", command, can_wait=True, member=host.name))
-            elif loss.own.count:
-                command = command_line("balsadm", "restore", copy, "--prefix", "PREFIX")
-                steps.append(NextStep.of("key-loss.by-prefix", command, can_wait=True))
+            if (loss.permanent or loss.own).count or (loss.objects is not None and loss.conflicts.count):
+                merge = Note("key-loss.merge", {"member": host.name}) if loss.can_be_merged else None
+                steps += ways_back(copy, loss.objects, merge)
         self._output.show(Report(next_steps=steps))
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
@@ -198,7 +198,8 @@ class DataGate:
         if names := lost.beyond(self._announced):
             raise Problem("writes-unannounced", members=", ".join(names))
         if (lost.members, lost.uncompared) != (self._announced.members, self._announced.uncompared):
-            self._report(assessment)
+            self._output.show(Report(result=[item for item in assessment.statement if item not in self._stated]))
+            self._stated = assessment.statement
         self._output.result[LOST_WRITES] = lost.as_result()
         self._announced = replace(lost, serving=self._announced.serving)
         self.record()
@@ -281,38 +282,6 @@ class DataGate:
     def _crashes(self, host: MemberHost, pid: str) -> bool:
         """Whether the process ends soon. Its watch is kept, so that the next assessment does not wait again."""
         return self._watches.setdefault((host.name, pid), ProcessWatch(host, pid)).crashes_soon()
-
-    def _report(self, assessment: _Assessment) -> None:
-        output, lost = self._output, assessment.lost
-        output.result[LOST_WRITES] = lost.as_result()
-        key_losses = [loss for loss in lost.members if loss.kind != LossKind.NO_KEYS]
-        for loss in key_losses:
-            if loss.kind == LossKind.REVISIONS and loss.bound != Bound.EXACT:
-                output.say(f"loss.revisions-{loss.bound}", **to_plain(loss))
-            else:
-                output.say(f"loss.{loss.kind}", **to_plain(loss))
-        for v2 in lost.v2:
-            text_id = "loss.v2-unknown" if v2.count is None else "loss.v2"
-            output.say(text_id, member=v2.member, count=v2.count, prefixes=", ".join(v2.prefixes))
-        if lost.uncompared:
-            output.say("loss.uncompared", members=", ".join(lost.uncompared))
-        if lost.serving:
-            output.say("loss.serving", members=", ".join(lost.serving))
-        with_data = {*lost.damaged, *(position.name for position in assessment.positions if position.has_writes)}
-        if names := [name for name in lost.unexamined if name not in with_data]:
-            output.say("loss.unexamined", members=", ".join(names))
-        if names := [name for name in lost.unexamined if name in with_data]:
-            output.say("loss.incomplete", members=", ".join(names))
-        if not (key_losses or lost.v2 or lost.serving or lost.unexamined or lost.uncompared):
-            output.say("loss.none")
-            if not (lost.members or lost.keys_only):
-                output.say("state-loss.none")
-        if names := [loss.member for loss in lost.members if loss.auth]:
-            output.say("state-loss.auth", members=", ".join(names))
-        if names := [loss.member for loss in lost.members if loss.leases]:
-            output.say("state-loss.leases", members=", ".join(names))
-        if lost.keys_only:
-            output.say("state-loss.uncompared", members=", ".join(lost.keys_only))
 
 
 def _with_majority(

@@ -1,4 +1,4 @@
-"""Reads and prints, for the data gate, the keys that are lost with the data that an operation moves aside."""
+"""Reads, for the data gate, the keys that are lost with the data that an operation moves aside."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.same_keys import compare_hashes
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
@@ -20,6 +21,7 @@ from balsad.balsadm.survey.write_loss.comparison_groups import groups_to_compare
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
+from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError, RequestError
 
 
@@ -59,7 +61,9 @@ def compare_displaced(
                 comparison = _compare_at_its_revision(read_kept_keys, keys) or comparison
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
-            output.say("key-loss.unknown", members=members, reason=_explain(output, error))
+            output.show(
+                Report(cost=[Note("key-loss.unknown", {"members": members, "reason": _explain(output, error)})])
+            )
             if may_diverge or not predicts_lost_keys(kept, first):
                 unread += [position.name for position in group]
         else:
@@ -118,17 +122,3 @@ def _explain(output: Output, error: Problem | OSError | RequestError) -> str:
     if isinstance(error, Problem):
         return output.text.reason(error.id, error.facts).rstrip(".")
     return reason(error) if isinstance(error, OSError) else str(error)
-
-
-def say_lost_keys(output: Output, loss: KeyLoss) -> None:
-    own_text = "key-loss.doubtful" if loss.may_be_deleted else "key-loss.own"
-    lists = {
-        own_text: loss.permanent or loss.own,
-        "key-loss.conflicts": loss.conflicts,
-        "key-loss.deleted": loss.deleted,
-    }
-    for text_id, keys in lists.items():
-        if keys.count:
-            output.say(text_id, member=loss.members[0], count=keys.count, prefixes=keys.summary)
-    if loss.leased_count:
-        output.say("key-loss.leased", member=loss.members[0], count=loss.leased_count)

@@ -35,6 +35,7 @@ from balsad.balsadm.operations.membership.change import (
     working_endpoints,
 )
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, take_survey
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -88,7 +89,7 @@ def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberSta
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
     recorded = (known for record in session.recorded for known in record.members if known.client_urls)
     if name := next((known.name for known in recorded if known.id == f"{member.member.ID:x}"), ""):
-        output.say("loss.unexamined", members=name)
+        output.show(Report(cost=[Note("loss.unexamined", {"members": name})]))
 
 
 def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: str) -> bool:

@@ -6,13 +6,13 @@ and refuses if that goes `beyond` the first: for example, if revisions 101 to 12
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import asdict, dataclass, field
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any, Final
 
 from balsad.balsadm.base.plain import STORED_AS
-from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_groups import KeyTally, describe_keys
 from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.data_position import UNKNOWN_WRITE
@@ -101,11 +101,16 @@ class KeyList:
     """The largest prefixes, each with its number of keys."""
     names: tuple[str, ...]
     """The first keys in their order."""
+    tally: KeyTally | None = None
+    """Of those without a lease. None in the journals of earlier releases."""
 
     @classmethod
-    def of(cls, keys: Sequence[bytes]) -> KeyList:
+    def of(cls, keys: Sequence[bytes], leased: Collection[bytes] = ()) -> KeyList:
         names = tuple(key.decode(errors="backslashreplace") for key in keys[:_NAMES_MAX])
-        return cls(count=len(keys), summary=describe_keys(keys), names=names)
+        return cls(count=len(keys), summary=describe_keys(keys), names=names, tally=KeyTally.of(keys, leased))
+
+    def as_result(self) -> dict[str, Any]:
+        return {"count": self.count, "summary": self.summary, "names": self.names}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,12 +145,12 @@ class KeyLoss:
         """Whether its own keys are either lost, or were deleted later."""
         return self.may_be_earlier_state and self.own.count > 0 and self.judgement is not Judgement.PROVEN
 
-    @property
-    def leased_count(self) -> int:
-        return self.own.count - (self.permanent or self.own).count
-
     def as_result(self) -> dict[str, Any]:
-        lists = {"own": asdict(self.own), "conflicts": asdict(self.conflicts), "deleted": asdict(self.deleted)}
+        lists = {
+            "own": self.own.as_result(),
+            "conflicts": self.conflicts.as_result(),
+            "deleted": self.deleted.as_result(),
+        }
         return {
             "members": list(self.members),
             **lists,
