@@ -38,8 +38,9 @@ class Screen:
 
     def confirm(self, *steps):
         """Show the plan with these steps, which are `Note`s, and agree to it."""
+        self.output.outline_plan([step.text_id for step in steps])
         self.output.show_plan([step.written(self.texts) for step in steps])
-        if {"--yes", "--dry-run"}.isdisjoint(self._command.split()):
+        if {"--yes", "--dry-run", "</dev/null"}.isdisjoint(self._command.split()):
             self.lines += [self.texts("plan.type-yes"), "> yes"]
         return self
 

@@ -44,6 +44,8 @@ def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
         requested = format_local_time(request.time_ms / 1000)
     else:
         requested = str(request.revision or request.backup or "latest")
+    if not (output.shows_details or request.revision):
+        return requested
     return output.text("restore.source", request=requested, revision=point.revision, timeline=point.stored.label)
 
 

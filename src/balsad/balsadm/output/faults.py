@@ -54,20 +54,20 @@ def fault_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[str]:
             yield texts.join([*states(group), cause(group)])
 
 
-def advised_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[tuple[Finding, str]]:
-    """Yield the whole text of each finding. One stands for all that differ only in their member."""
+def advised_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[tuple[list[Finding], str]]:
+    """Yield the findings that differ only in their member and its remedy, with their common text."""
 
     def whole(finding: Finding) -> str:
         return texts.finding(finding.id, _names([finding]), finding.facts)
 
     def key(finding: Finding) -> Hashable:
         symptoms = tuple(symptom.key for symptom in finding.symptoms)
-        return _anonymous(whole(finding), finding), finding.severity, finding.remedy, finding.otherwise, symptoms
+        return _anonymous(whole(finding), finding), finding.severity, finding.otherwise, symptoms
 
     for group in _grouped(findings, key):
         text = whole(group[0])
         fault = without_advice(text)
-        yield group[0], _with_others(texts, fault, group) + text.removeprefix(fault)
+        yield group, _with_others(texts, fault, group) + text.removeprefix(fault)
 
 
 def _grouped(findings: Iterable[Finding], key: Callable[[Finding], Hashable]) -> Iterable[list[Finding]]:
@@ -81,14 +81,18 @@ def _names(group: Sequence[Finding]) -> str:
     return printable(", ".join(dict.fromkeys(finding.about for finding in group)), keep="")
 
 
+def _host(finding: Finding) -> str:
+    return str((evidence_of(finding) or finding.facts).get("host", "")) if finding.about else ""
+
+
 def _anonymous(sentence: str, finding: Finding) -> str:
-    for name in filter(None, (evidence_of(finding).get("host"), finding.about)):
+    for name in filter(None, (_host(finding), finding.about)):
         sentence = re.sub(rf"\b{re.escape(name)}\b", "", sentence, flags=re.ASCII)
     return sentence
 
 
 def _with_others(texts: Texts, sentence: str, group: Sequence[Finding]) -> str:
     """Extend a sentence about the first of the group to the others."""
-    places = {_names([finding]): evidence_of(finding).get("host") for finding in group}
+    places = {_names([finding]): _host(finding) for finding in group}
     others = [f"{name} ({host})" if host else name for name, host in places.items()][1:]
     return texts("recover.same-for", sentence=sentence, members=", ".join(others)) if others else sentence

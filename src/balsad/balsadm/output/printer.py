@@ -22,7 +22,7 @@ from balsad.balsadm.output.failure import alternatives, way_out
 from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
 from balsad.balsadm.output.render import Renderer
-from balsad.balsadm.output.report import Item, NextStep, Report, Steps, Table
+from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report, Steps, Table
 from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.commands import commands_in
@@ -47,6 +47,10 @@ class _Page:
     plan: list[Item] = field(default_factory=list)
     cost: list[Item] = field(default_factory=list)
     next_steps: list[NextStep | Finding] = field(default_factory=list)
+    later_steps: list[NextStep | Finding] = field(default_factory=list)
+    """What a finished repair has left to do. It follows the way out of a fault that remains."""
+    outline: object = None
+    repeats_steps: bool = False
     part: str = ""
     """The part of a report to which the last line belongs; empty before the first line."""
     said: list[Item] = field(default_factory=list)
@@ -109,27 +113,36 @@ class Output:
             self.show_plan(())
             self._print_part("result", report.result)
         for step in map(self.as_typed, report.next_steps):
-            if step not in page.next_steps:
-                page.next_steps.append(step)
+            can_wait = self._findings_go_to == "result" or (isinstance(step, NextStep) and step.can_wait)
+            if step not in (*page.next_steps, *page.later_steps):
+                (page.later_steps if can_wait else page.next_steps).append(step)
 
     def show_plan(self, steps: Sequence[str]) -> None:
         """Print the plan with these steps, and then what it costs."""
         if self.format == "json":
             return
         page = self._page
-        self._print_part("plan", [*page.plan, Steps(steps)])
+        listed: list[Item] = [Steps(steps)]
+        if steps and page.repeats_steps:
+            listed, page.repeats_steps = [Brief(Indented(Note("plan.same-steps", {}))), Detail(Steps(steps))], False
+        self._print_part("plan", [*page.plan, *listed])
         self._print_part("cost", page.cost)
         page.plan, page.cost = [], []
+
+    def outline_plan(self, outline: object) -> None:
+        """Tell what the next plan does, apart from its member. Steps like the last plan's are not listed again."""
+        self._page.repeats_steps, self._page.outline = outline == self._page.outline, outline
 
     def show_next_steps(self) -> None:
         """Print what is left to do. Only a command that does not end, or that asks about it, needs to call this."""
         self.show_plan(())
-        steps, self._page.next_steps = self._page.next_steps, []
-        self._print_part("next", sorted(steps, key=lambda step: isinstance(step, NextStep) and step.can_wait))
+        page = self._page
+        self._print_part("next", [*page.next_steps, *page.later_steps])
+        page.next_steps, page.later_steps = [], []
 
     def withdraw(self, command: str) -> None:
         """Drop the next steps with a command that this run now carries out itself."""
-        steps, typed = self._page.next_steps, self.advice(command)
+        steps, typed = self._page.later_steps, self.advice(command)
         steps[:] = [step for step in steps if (step.remedy if isinstance(step, Finding) else step.command) != typed]
 
     def show_failure(self, items: Iterable[Item]) -> None:

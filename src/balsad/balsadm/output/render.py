@@ -100,9 +100,11 @@ class Renderer:
             yield _COMMAND_INDENT + printable(redact_passwords(step.command))
 
     def _findings(self, findings: Iterable[Finding]) -> Iterator[str]:
-        for finding, text in advised_sentences(self.texts, findings):
+        for group, text in advised_sentences(self.texts, findings):
+            finding = group[0]
             yield from self.prose(redact(text), "! ", _SEVERITY_COLORS.get(finding.severity))
-            yield from self._next_step(NextStep(None, finding.remedy), _INDENT)
+            for remedy in dict.fromkeys(member.remedy for member in group):
+                yield from self._next_step(NextStep(None, remedy), _INDENT)
             if finding.otherwise:
                 otherwise = NextStep.of(self.texts.otherwise_id(finding.facts), redact(finding.otherwise))
                 yield from self._next_step(otherwise, _INDENT)

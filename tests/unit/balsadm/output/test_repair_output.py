@@ -93,7 +93,7 @@ def test_the_next_steps_of_all_repairs_come_last_unless_the_run_has_done_them():
     (output, lines, _), (repair, _, _) = recording(), recording()
     repair.continue_report(output)
 
-    repair.show(Report(next_steps=[NextStep(None, "merge", can_wait=True), NextStep(None, "repair m3")]))
+    repair.show(Report(next_steps=[NextStep(None, "merge", can_wait=True), NextStep(None, "repair m3", can_wait=True)]))
     output.withdraw("repair m3")
     output.show(Report(result=["done"], next_steps=[NextStep(None, "start m2")]))
     output.finish()

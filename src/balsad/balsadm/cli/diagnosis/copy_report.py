@@ -48,6 +48,8 @@ def describe_copies(copies: Sequence[DataCopy], choices: Sequence[DataCopy]) -> 
     if not choices:
         return _superseded(copies, current)
     compared = _compared(choices)
+    if not compared and current and any(copy.unknown for copy in choices):
+        return []  # `note_copies` names them
     if not compared:  # they have one history, so their revisions can be compared
         rows = [(*_cells(copy), str(copy.revision or "-")) for copy in choices]
         names = [Indented(_title(copy)) for copy in choices[:_NAMED_MAX]]

@@ -20,7 +20,7 @@ from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.report import Headline, Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
@@ -53,7 +53,8 @@ def run(context: Context) -> None:
     ]
     output.record(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
-    output.show(doctor_report(context.text, connection.label, report, situation))
+    state = state_headline(connection.label, report.facts, report.members)
+    output.show(doctor_report(context.text, state, report.facts, report.findings, situation))
     say_unread(output, report.facts, report.facts.unread)
     if report.facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
@@ -71,9 +72,10 @@ def run(context: Context) -> None:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
 
 
-def doctor_report(texts: Texts, name: str, examination: Examination, situation: Situation) -> Report:
+def doctor_report(
+    texts: Texts, state: Headline, facts: Facts, findings: Sequence[Finding], situation: Situation
+) -> Report:
     """The findings, below the verdict if one of them is an error."""
-    facts, findings = examination.facts, examination.findings
     found = findings_report(texts, findings, situation.copies)
     lines = list(found.situation)
     if situation.copies and facts.are_copies_read:
@@ -82,8 +84,8 @@ def doctor_report(texts: Texts, name: str, examination: Examination, situation: 
         lines += describe_copies(facts.copies, situation.copies)
     objects = situation.objects.next_steps(situation.members[0]) if situation.objects else ()
     has_way_out = any("situation" in finding.facts and finding.remedy for finding in findings)
-    if examination.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
-        lines.insert(0, fault_headline(texts, state_headline(name, facts, examination.members), situation.id))
+    if facts.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
+        lines.insert(0, fault_headline(texts, state, situation.id))
     diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
     lines += describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings))
     return Report(situation=lines, next_steps=[*objects, *found.next_steps, *redundancy_steps(facts)])

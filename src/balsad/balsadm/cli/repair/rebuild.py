@@ -7,12 +7,14 @@ import time
 from contextlib import suppress
 from dataclasses import replace
 
+from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.base.journal import new_stamp
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.operation import launcher, make_runner
 from balsad.balsadm.cli.repair.reporting import say_backups
+from balsad.balsadm.cli.repair.restore_report import written_scripts
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
@@ -33,6 +35,7 @@ from balsad.balsadm.operations.recover.new_data import write_archives
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving
 from balsad.balsadm.operations.recover.rebuild_request import parse_members, wanted_members
 from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
 
 
@@ -55,21 +58,22 @@ def _rebuild(context: Context, kind: type[Rebuild]) -> None:
         _print_rebuild(context, action)
         return
     began = time.time()
-    if rebuild_cluster(launcher(context), action).is_member:
+    origin = rebuild_cluster(launcher(context), action)
+    if origin.is_member:
         say_backups(context, began)
     else:
-        advise_protection(context)
+        advise_protection(context, origin)
 
 
 def action_of_flags(context: Context, kind: type[Rebuild], source: str) -> Rebuild:
     return kind(source, gone=tuple(context.flags.texts("gone")), members=tuple(context.flags.texts("members")))
 
 
-def advise_protection(context: Context) -> None:
+def advise_protection(context: Context, origin: RestoreOrigin) -> None:
     """After a restore, say how to set up backups, unless this machine has them."""
     known = context.session.connection.cluster
     if known is None or not any(installed_jobs(known)):
-        context.output.say("protect.after-restore")
+        context.output.say("protect.after-restore" if origin.backup else "recover.backups-unknown")
 
 
 def members_flag(context: Context) -> Membership:
@@ -150,15 +154,14 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     context.output.result.update(
         path=directory, revision=restored.revision, members=[member.name for member in members]
     )
-    context.output.say("restore.printed", count=len(hosts), path=directory, revision=restored.revision)
     unknown_dir = context.text("restore.data-there")
     files = [
         (host.name, ", ".join(host.peer_urls), host.data_dir or unknown_dir)
         + (f"{script_name(host.name)}, {archive_name(host.name)}",)
         for host in hosts
     ]
-    context.output.table(("member", "peer-urls", "data-dir", "file"), files)
-    context.output.say("restore.printed-next")
+    context.output.show(written_scripts(directory, files, restored.revision))
     config = context.session.connection.cluster
     if config is not None and config.text("id"):
-        context.output.say("restore.printed-id", path=config.path, id=f"{restored.cluster_id:x}")
+        setting = f'id = "{restored.cluster_id:x}"'
+        context.output.show(Report(next_steps=[NextStep.of("restore.printed-id", setting, path=config.path)]))

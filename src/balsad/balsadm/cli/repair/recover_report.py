@@ -36,6 +36,7 @@ class RecoverReport:
     def __init__(self, texts: Texts) -> None:
         self._texts = texts
         self._headline: Headline | None = None
+        self._causes: list[Item] = []
         self._copies: list[Item] = []
         self._faults: dict[Hashable, Finding] = {}
 
@@ -54,7 +55,18 @@ class RecoverReport:
         if situation.question is Question.HISTORY and situation.action is not None:
             copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
         lines: list[Item] = [headline, Indented(faults)] if is_news else [Detail(headline), faults]
+        if situation.id is SituationId.FAILED:
+            lines += self._new_causes(facts, situation, has_failed=False)
         return Report(situation=[*lines, *copies])
+
+    def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
+        diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
+        known = {*quoted_lines(self._faults.values()), situation.command, persisting(facts, situation).command}
+        has_way_out = not has_failed or bool(situation.otherwise)
+        causes = describe_diagnoses(self._texts, diagnoses, has_way_out=has_way_out, known=known)
+        new = [item for item in causes if item not in self._causes]
+        self._causes += new
+        return new
 
     def _new_copies(self, facts: Facts, choices: Sequence[DataCopy]) -> list[Item]:
         earlier, self._copies = self._copies, describe_copies(facts.copies, choices)
@@ -82,12 +94,10 @@ class RecoverReport:
 
     def hand_over(self, facts: Facts, situation: Situation, *, has_failed: bool) -> Report:
         """Why only the operator can continue, and how. `has_failed`: the repair has been tried."""
-        diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
-        has_way_out = not has_failed or bool(situation.otherwise)
-        steps = self.choices(persisting(facts, situation) if has_failed else situation)
-        known = {*quoted_lines(self._faults.values()), *(step.command for step in steps)}
-        causes = describe_diagnoses(self._texts, diagnoses, has_way_out=has_way_out, known=known)
-        return Report(situation=causes, next_steps=steps)
+        return Report(
+            situation=self._new_causes(facts, situation, has_failed=has_failed),
+            next_steps=self.choices(persisting(facts, situation) if has_failed else situation),
+        )
 
     def conclusion(self, state: Headline, facts: Facts, findings: Sequence[Finding], *, has_changed: bool) -> Report:
         """The end of a run after which the cluster serves, and no repair applies."""
@@ -120,7 +130,7 @@ def persisting(facts: Facts, situation: Situation) -> Situation:
     """The situation after its repair has changed nothing."""
     logs = [member.host.log_command for member in facts.members if member.name in situation.members]
     command = next(filter(None, logs), "") if situation.command == RECOVER else ""
-    return replace(situation, id=SituationId.PERSISTS, command=command)
+    return replace(situation, id=SituationId.PERSISTS, command=command).with_facts(variant="log" if command else "")
 
 
 def _identity(finding: Finding) -> Hashable:

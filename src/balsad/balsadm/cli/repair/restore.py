@@ -7,7 +7,6 @@ from contextlib import closing, suppress
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
 from balsad.balsadm.cli.keys.merge import merge_copy
 from balsad.balsadm.cli.keys.rollback import put_back
@@ -21,6 +20,7 @@ from balsad.balsadm.cli.repair.rebuild import (
     named_cluster,
     print_hosts,
 )
+from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file
 from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.snapshot_file import SnapshotDamaged
@@ -90,8 +90,8 @@ def _restore(context: Context) -> None:
         source, when = when, ""
     ignore_backup_flags(context, source, uses_target=chosen in ([], ["print"], ["to-file"]))
     if not chosen:
-        restore_cluster(launcher(context), action_of_flags(context, RestoreCopy, source), when)
-        advise_protection(context)
+        origin = restore_cluster(launcher(context), action_of_flags(context, RestoreCopy, source), when)
+        advise_protection(context, origin)
         return
     if chosen == ["merge"]:
         with opened_copy(context.sources, source, when, needs_users=False, needs_log=False) as opened:
@@ -138,14 +138,7 @@ def _to_dir(context: Context, source: OpenedSource) -> None:
         raise Problem("restore-failed", path=data_dir, reason=str(error)) from error
     revision = max(1, restored.revision)  # A database without keys has no rows, but its member starts at revision 1.
     context.output.result.update(path=data_dir, revision=revision, name=name)
-    context.output.say("restore.to-dir", path=data_dir, revision=revision)
-    context.output.line(
-        f"  etcd --name {quote(name)} --data-dir {quote(data_dir)}"
-        " --listen-client-urls http://localhost:12379"
-        " --advertise-client-urls http://localhost:12379 --listen-peer-urls http://localhost:12380"
-    )
-    context.output.say("restore.to-dir-read")
-    context.output.line(f"  balsadm ls --at {quote(f'file:{data_dir}')}")
+    context.output.show(restored_directory(data_dir, name, revision))
 
 
 # ---- --to-file
@@ -173,7 +166,7 @@ def _to_file(context: Context, source: OpenedSource) -> None:
     with suppress(Problem, OSError):  # without the record, `recover` asks once which data to keep
         record_export(revision)
     context.output.result.update(path=target, revision=revision)
-    context.output.say("restore.to-file", path=target, source=revision_of(source.path), revision=revision)
+    context.output.show(restored_file(target, revision_of(source.path), revision))
 
 
 # ---- --prefix

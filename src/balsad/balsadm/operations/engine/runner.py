@@ -174,6 +174,8 @@ class Runner:
         if (displacement := operation.displacement()) is not None:
             FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
+        directories = [host.data_dir for host in operation.intent().hosts]
+        self.output.outline_plan((kind, [step.id for step in operation.steps()], directories))
         self.confirm([self._describe(step) for step in operation.steps()])
         if is_slow:
             self.output.status("operation.checks-again")

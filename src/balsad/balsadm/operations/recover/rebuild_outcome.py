@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from balsad.balsadm.base.finding import Finding
@@ -19,7 +20,7 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
     """Describe the new cluster, which messages call `name`."""
     cluster_id = plan.reported_cluster_id or plan.written_cluster_id
     result: dict[str, Any] = {"revision": plan.revision, "members": plan.members, "cluster_id": cluster_id}
-    sentences: list[Item] = [Detail(Note("rebuild.revision", {"revision": plan.revision}))]
+    sentences: list[Item] = []
     findings = []
     if plan.uncommitted_entries is not None:  # the source is a surviving member, whose whole log was applied
         result |= {"source": plan.survivor, "tail": plan.uncommitted_entries}
@@ -34,12 +35,19 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
         findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
     misconfigured = plan.relocation.misconfigured(plan.joining_hosts)
     findings += misconfigured
-    text_id = "rebuild.misconfigured" if misconfigured else "rebuild.done"
-    aside = ", ".join(dict.fromkeys(HostWork(host, plan.stamp).old_data_dir for host in plan.hosts))
+    aside = [HostWork(host, plan.stamp).old_data_dir for host in plan.hosts]
     return Outcome(
         result=result,
-        sentences=(*sentences, Note(text_id, {"name": name}), Note("rebuild.aside", {"aside": aside})),
+        sentences=(*sentences, *closing_sentences(name, plan.revision, aside, is_complete=not misconfigured)),
         findings=tuple(findings),
         cluster_id=cluster_id,
         known=(*plan.old_members, *plan.relocation.former),
     )
+
+
+def closing_sentences(name: str, revision: int, old_data: Sequence[str], *, is_complete: bool = True) -> list[Item]:
+    return [
+        Note("rebuild.done" if is_complete else "rebuild.misconfigured", {"name": name}),
+        Detail(Note("rebuild.revision", {"revision": revision})),
+        Note("rebuild.aside", {"aside": ", ".join(dict.fromkeys(old_data))}),
+    ]

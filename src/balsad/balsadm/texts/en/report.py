@@ -9,7 +9,7 @@ TEXTS: Final[dict[str, str]] = {
     "cluster.unnamed": "the cluster",
     "plan.dry-run": "Nothing was changed. To run this plan, repeat the command without --dry-run.",
     "next.agree": "If you accept this plan and its cost:",
-    "next.recover resume": "To finish the operation, once nothing prevents it:",
+    "next.recover resume": "To finish the operation, after correcting any error above:",
     "next.recover abandon": "If the operation cannot or should not finish, give it up:",
     "repair.recover member": "Give {member} the data of the other members:",
     "repair.recover space": "Free space in the database:",
@@ -47,4 +47,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.found": "Copies of the data:",
     "copy.more": "and {count} more (-v lists them)",
     "finding.data-elsewhere.keys.leased": "{about} lacks {count} keys that {other} has: {permanent}; and {leased} with {leased:a lease|leases}.",
+    "restore.to-dir-serve": "To inspect it, start a server on other ports:",
+    "situation.persists.log": "That has not helped. Correct the cause shown above, and repeat this command. If the cause is unclear, read the log:",
+    "plan.same-steps": "The steps are the same as in the repair above.",
+    "recover.serves.uncompared": "{name} serves requests, but its data could not be checked completely.",
 }

@@ -9,7 +9,7 @@ TEXTS: Final[dict[str, str]] = {
     "cluster.unnamed": "集群",
     "plan.dry-run": "未做任何更改。要执行此计划，请去掉 --dry-run 再次运行。",
     "next.agree": "如果接受此计划及其代价：",
-    "next.recover resume": "排除障碍后，继续完成该操作：",
+    "next.recover resume": "排除上述错误（如果有）后，继续完成该操作：",
     "next.recover abandon": "如果该操作无法完成或不应完成，请放弃它：",
     "repair.recover member": "用其他成员的数据修复 {member}：",
     "repair.recover space": "释放数据库空间：",
@@ -47,4 +47,8 @@ TEXTS: Final[dict[str, str]] = {
     "copy.found": "数据副本：",
     "copy.more": "另有 {count} 份（-v 可列出）",
     "finding.data-elsewhere.keys.leased": "{about} 缺少 {other} 中的 {count} 个键：{permanent}；以及 {leased} 个带租约的键。",
+    "restore.to-dir-serve": "如需查看，请在其他端口上启动服务端：",
+    "situation.persists.log": "这一步没有奏效。请排除上述原因，然后再次运行此命令。如果原因不明，请查看日志：",
+    "plan.same-steps": "步骤与上面的修复相同。",
+    "recover.serves.uncompared": "{name} 仍在处理请求，但未能完整检查其数据。",
 }
