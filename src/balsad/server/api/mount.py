@@ -90,6 +90,6 @@ def mount(
         metrics,
         config,
         mounts=mounts,
-        authenticates_by_certificate=config.client_tls.client_cert_auth and config.enable_grpc_gateway,
+        authenticates_by_certificate=config.client_tls.authenticates_clients and config.enable_grpc_gateway,
     )
     monitoring.http = monitoring_handler(handlers, metrics)

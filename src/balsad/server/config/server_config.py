@@ -67,6 +67,15 @@ class TlsConfig:
     def is_empty(self) -> bool:
         return not self.cert_file and not self.key_file
 
+    @property
+    def is_generated(self) -> bool:
+        """Whether the member creates its own certificate. As in etcd, all other settings here then have no effect."""
+        return self.auto_tls and self.is_empty
+
+    @property
+    def authenticates_clients(self) -> bool:
+        return self.client_cert_auth and not self.is_generated
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerConfig:

@@ -54,8 +54,10 @@ class SecureCluster(Cluster):
 @pytest.mark.parametrize("kinds", ["oor", "orr"])
 def test_auto_generated_peer_certificates(tmp_path: Path, kinds: str) -> None:
     with SecureCluster(tmp_path / "members", kinds) as members:
+        ignored = ["--peer-client-cert-auth", "--peer-cert-allowed-cn=other"]
+        ignored += [f"--peer-trusted-ca-file={Authority(tmp_path).file}"]
         for name in members.programs:
-            members.begin(name, "--peer-auto-tls")
+            members.begin(name, "--peer-auto-tls", *([] if name == "m2" else ignored))
         members.wait_healthy()
         members.serves()
 

@@ -5,7 +5,6 @@ Source: etcd server/embed/etcd.go (configureClientListeners), client/pkg/transpo
 
 from __future__ import annotations
 
-import os
 from typing import TYPE_CHECKING
 
 from balsad.server.config import StartError
@@ -13,7 +12,7 @@ from balsad.server.observe.logs import get_logger
 from balsad.server.transport.tls.limits import warn_of_limits
 from balsad.server.transport.tls.peer import allowed_names, check_pair
 from balsad.server.transport.tls.revocation import RevocationList
-from balsad.server.transport.tls.self_signed import self_signed
+from balsad.server.transport.tls.self_signed import apply_auto_tls
 from balsad.server.transport.tls.server import ServerTls, why_unusable
 from balsad.server.transport.tls.suites import VERSIONS
 
@@ -27,17 +26,8 @@ log = get_logger(__name__)
 
 def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
     """TLS settings of https listeners, if certificates are given or made by --auto-tls. Raises: StartError."""
-    tls = config.client_tls
-    cert_file, key_file = tls.cert_file, tls.key_file
-    if tls.auto_tls and not tls.is_empty:
-        log.warning("ignoring client auto TLS since certs given")
-    elif tls.auto_tls:
-        hosts = [
-            url.host for url in (*config.listen_client_urls, *config.listen_client_http_urls, *config.listen_ui_urls)
-        ]
-        directory = os.path.join(config.data_dir, "fixtures", "client")
-        years = config.self_signed_cert_validity_years
-        cert_file, key_file = self_signed(env.disk, env.clock.time(), directory, hosts, years)
+    named_urls = (*config.listen_client_urls, *config.listen_client_http_urls, *config.listen_ui_urls)
+    tls = apply_auto_tls(config, env, "client", [url.host for url in named_urls])
     for url in config.listen_client_urls:
         if not url.is_secure:
             _warn_of_plain(url, tls)
@@ -46,7 +36,7 @@ def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
         *(*config.listen_metrics_urls, *config.listen_ui_urls),
     )
     secure = [url for url in urls if url.is_secure]
-    if tls.is_empty and not tls.auto_tls:
+    if tls.is_empty:
         if secure and secure[0] in config.listen_metrics_urls:
             raise StartError("client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url")
         if secure:
@@ -59,8 +49,8 @@ def client_tls(config: ServerConfig, env: Env) -> ServerTls | None:
     except StartError as error:
         raise StartError(str(error), "listener failed") from None
     server_tls = ServerTls(
-        cert_file=cert_file,
-        key_file=key_file,
+        cert_file=tls.cert_file,
+        key_file=tls.key_file,
         trusted_ca_file=tls.trusted_ca_file,
         client_cert_auth=tls.client_cert_auth,
         revocations=RevocationList(tls.crl_file) if tls.crl_file else None,

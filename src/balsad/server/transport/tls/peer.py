@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import os
 import socket
 import ssl
 from collections.abc import Iterable
@@ -26,7 +25,7 @@ from balsad.server.observe.logs import get_logger
 from balsad.server.transport.tls.limits import warn_of_limits
 from balsad.server.transport.tls.renewal import RenewedFiles
 from balsad.server.transport.tls.revocation import RevocationList
-from balsad.server.transport.tls.self_signed import self_signed
+from balsad.server.transport.tls.self_signed import apply_auto_tls
 from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, why_unusable
 from balsad.server.transport.tls.suites import VERSIONS, limit
 
@@ -78,20 +77,7 @@ class PeerTls:
     @staticmethod
     def from_config(config: ServerConfig, env: Env) -> PeerTls | None:
         """The settings from the flags; None without certificates. --peer-auto-tls makes some. Raises: StartError."""
-        files = config.peer_tls
-        is_self_signed = False
-        if files.auto_tls:
-            if files.is_empty:
-                hosts = [url.host for url in config.listen_peer_urls]
-                directory = os.path.join(config.data_dir, "fixtures", "peer")
-                years = config.self_signed_cert_validity_years
-                cert, key = self_signed(env.disk, env.clock.time(), directory, hosts, years)
-                files = dataclasses.replace(
-                    files, cert_file=cert, key_file=key, client_cert_file=cert, client_key_file=key
-                )
-                is_self_signed = True
-            else:
-                log.warning("ignoring peer auto TLS since certs given")
+        files = apply_auto_tls(config, env, "peer", [url.host for url in config.listen_peer_urls])
         for url in config.listen_peer_urls:
             if not url.is_secure and not files.is_empty:
                 log.warning(
@@ -113,7 +99,7 @@ class PeerTls:
             cipher_suites=config.cipher_suites,
             min_version=VERSIONS[config.tls_min_version],
             max_version=VERSIONS.get(config.tls_max_version),
-            is_self_signed=is_self_signed,
+            is_self_signed=config.peer_tls.is_generated,
         )
         for cert, key in dict.fromkeys([(files.cert_file, files.key_file), tls._client_pair]):
             warn_of_limits(dataclasses.replace(tls._server_files(), cert_file=cert, key_file=key))

@@ -9,15 +9,34 @@ import datetime
 import ipaddress
 import os
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
-from balsad.server.config import StartError
+from balsad.server.config import StartError, TlsConfig
+from balsad.server.config.flag_table import SETTINGS
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.config import ServerConfig
+    from balsad.server.env import Disk, Env
 
 log = get_logger(__name__)
+
+
+def apply_auto_tls(config: ServerConfig, env: Env, side: Literal["client", "peer"], hosts: Iterable[str]) -> TlsConfig:
+    """Return the TLS settings that take effect on one side, and warn of those that do not. Raises: StartError."""
+    given = config.client_tls if side == "client" else config.peer_tls
+    if not given.is_generated:
+        if given.auto_tls:
+            log.warning(f"ignoring {side} auto TLS since certs given")
+        return given
+    for flag in SETTINGS:
+        group, _, field = flag.field.partition(".")
+        if group == f"{side}_tls" and field != "auto_tls" and getattr(given, field):
+            message = f"ignoring a flag since {side} auto TLS is enabled; {side} certificates are not verified"
+            log.warning(message, extra={"flag": f"--{flag.name}"})
+    directory = os.path.join(config.data_dir, "fixtures", side)
+    cert, key = self_signed(env.disk, env.clock.time(), directory, hosts, config.self_signed_cert_validity_years)
+    return TlsConfig(cert_file=cert, key_file=key, client_cert_file=cert, client_key_file=key, auto_tls=True)
 
 
 def self_signed(disk: Disk, now: float, folder: str, hosts: Iterable[str], validity_years: int) -> tuple[str, str]:

@@ -9,6 +9,8 @@ from balsad.base.go.cipher_suites import CIPHER_SUITES, TLS13_SUITES
 
 VERSIONS: Final = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
 """Versions by their names in etcd's flags."""
+_DEFAULT_CIPHERS: Final = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES+SHA1"
+"""The suites of TLS 1.2 that Go enables by default."""
 
 
 def limit(
@@ -25,6 +27,7 @@ def limit(
     if max_version is not None:
         context.maximum_version = max_version
     if not suites:
+        context.set_ciphers(_DEFAULT_CIPHERS)
         return
     if all(name in TLS13_SUITES for name in suites):
         if max_version is not None and max_version < ssl.TLSVersion.TLSv1_3:
