@@ -14,7 +14,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from balsad.errors import RequestError
 from balsad.server.mvcc import PROGRESS_ID, Event, NoLeases, Store, WatchBatch, WatchStream, catch_up, watch
-from balsad.server.mvcc.watch_retention import STALL_TICKS
+from balsad.server.mvcc.watch_retention import CLIENT_TICKS_MAX
 from balsad.server.mvcc.watcher_group import WAITING
 from balsad.server.proto import kv_pb2
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Put, apply, in_range
@@ -199,7 +199,7 @@ class Watching(RuleBasedStateMachine):
             for reader in self.readers:
                 if reader.room == 0:
                     reader.protected.clear()
-            for _ in range(STALL_TICKS + 1):
+            for _ in range(CLIENT_TICKS_MAX + 1):
                 hub.tick()
             self.step_compactions(300)
         assert not self.store.compactions

@@ -24,7 +24,7 @@ from balsad.server.core.levels import HELD_DOWN_CHECK_S, at_version, find_level,
 from balsad.server.core.log.driver import Driver
 from balsad.server.core.log.proposals import Proposals
 from balsad.server.core.log.request_ids import RequestIds
-from balsad.server.core.maintenance import lease_checkpoints
+from balsad.server.core.maintenance import lease_checkpoints, quota
 from balsad.server.core.maintenance import metrics as counts
 from balsad.server.core.maintenance.alarms import CORRUPT, NOSPACE, Alarms
 from balsad.server.core.maintenance.auto_compaction import AutoCompaction, compact_if_due
@@ -70,7 +70,6 @@ VERSION_CHECK_S: Final = 4.0
 REMOVAL_DELAY_S: Final = 1.0
 MESSAGE_BYTES_MAX: Final = 1 << 20
 INFLIGHT_MESSAGES_MAX: Final = 512
-QUOTA_MARGIN_BYTES: Final = 64 << 20
 
 
 def _nothing() -> None:
@@ -262,7 +261,7 @@ class Member:
         self.access = Access(
             self.auth,
             clock=self.env.clock,
-            client_cert_auth=config.client_tls.client_cert_auth,
+            client_cert_auth=config.client_tls.authenticates_clients,
             timeout_s=config.request_timeout_s,
             applied_index=lambda: self.applier.applied_index,
             audit=self._audit,
@@ -283,7 +282,7 @@ class Member:
             self.auth,
             self.service.passwords,
             self.env.random,
-            client_cert_auth=config.client_tls.client_cert_auth,
+            client_cert_auth=config.client_tls.authenticates_clients,
         )
 
     def _start_maintenance(self, parts: Parts) -> None:
@@ -305,6 +304,7 @@ class Member:
             self.member_versions,
             Attributes(name=config.name, client_urls=tuple(sorted(str(url) for url in config.advertise_client_urls))),
         )
+        self.store.watchers.retention.is_space_short = self.applier.quota.is_near
         for job in self.store.compactions:
             self.compactions.start(job)
         booted.backend.before_commit.append(self._before_commit)
@@ -433,7 +433,7 @@ class Member:
         self.commits.limit(self.budgets.backend, lambda: tally.put_bytes, self.driver.on_backend_full)
         if "backend_batch_interval_s" in self.config.unset:
             # The quota counts only committed changes, so commits stay frequent when it is near.
-            self.commits.may_postpone = lambda: self.applier.quota.bytes_left > QUOTA_MARGIN_BYTES
+            self.commits.may_postpone = lambda: self.applier.quota.bytes_left > quota.MARGIN_BYTES
         self._start_timers()
         config, driver = self.config, self.driver
         if self.applier.conf_state.voters == (self.booted.member_id,):

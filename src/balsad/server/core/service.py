@@ -192,6 +192,16 @@ class Service:
         propose = partial(self.submit, "compaction", call, request, respond, check=self._auth.check_admin)
         self.mixed_cluster.check_compaction(call, request.revision, propose)
 
+    def defragment(self, done: Callable[[], None], failed: Callable[[str], None]) -> None:
+        """Defragment the db file. A compaction that waits for watchers runs first, so that its space is freed too."""
+        store = self.parts.store
+        retention = store.watchers.retention
+        if retention.lagging and self.parts.compactions.is_running:
+            retention.stop_waiting(store.compact_revision)
+            self.parts.compactions.when_done(partial(self.defrags.start, done, failed))
+        else:
+            self.defrags.start(done, failed)
+
     def submit(
         self,
         field: str,

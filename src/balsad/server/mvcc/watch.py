@@ -437,7 +437,6 @@ class WatchHub:
             self.held_bytes -= _size(stream.held[1])
             stream.held = None
         stream.is_blocked = False
-        stream.idle_ticks = 0
         del self._blocked[stream]
         if stream.unsynced:
             self._behind[stream] = None
@@ -451,7 +450,7 @@ class WatchHub:
 
     def _fall_behind(self, watcher: Watcher) -> None:
         self.synced.remove(watcher)
-        self.retention.lagging[watcher] = None
+        self.retention.lagging.setdefault(watcher, watcher.stream.blocked_ticks)
 
     def _make_unsynced(self, watcher: Watcher) -> None:
         stream = watcher.stream

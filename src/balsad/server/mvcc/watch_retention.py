@@ -6,12 +6,13 @@ for all other requests at once, but deletes nothing until these watchers have pa
     revisions    ... deleted | retained for lagging watchers | readable by all ...
                              ^ oldest_revision               ^ Store.compact_revision
 
-It does not wait for a client that has stopped reading, and not without limit. Time is counted in ticks.
+It waits only for a prompt reader, and not at all if the space is needed: near the quota, or after an operator has
+asked for it. Time is counted in ticks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -19,39 +20,42 @@ if TYPE_CHECKING:
     from balsad.server.mvcc.watcher_group import Watcher
 
 TICK_S: Final = 0.25
-STALL_TICKS: Final = 8
-"""A blocked stream of which nothing is read for this long is stalled."""
+CLIENT_TICKS_MAX: Final = 20
+"""A client that has blocked a lagging watcher for this long, in total, is not a prompt reader."""
 WAIT_TICKS_MAX: Final = 240
-"""The longest wait of a compaction. A client that reads slower than others write would fill the database."""
+"""The longest wait of a compaction, including the time in which the member encodes the events."""
 
 
 class WatchRetention:
-    __slots__ = ("lagging", "oldest_revision", "ticks")
+    __slots__ = ("_urgent_revision", "is_space_short", "lagging", "oldest_revision", "ticks")
 
     def __init__(self) -> None:
-        self.lagging: dict[Watcher, None] = {}
+        # For each watcher, the `blocked_ticks` of its stream when it fell behind.
+        self.lagging: dict[Watcher, int] = {}
         self.oldest_revision = -1
         self.ticks = 0
+        self.is_space_short: Callable[[], bool] | None = None
+        self._urgent_revision = -1
 
     def tick(self, blocked: Iterable[WatchStream]) -> None:
-        """Record which of the blocked streams were read since the last tick."""
+        """Charge one tick to each stream that waits for its client."""
         self.ticks += 1
         for stream in blocked:
-            if stream.unread is None:
-                continue
-            unread_bytes = stream.unread()
-            # A stream without unread bytes waits for the client budget, not for its client.
-            is_idle = unread_bytes > 0 and unread_bytes == stream.last_unread_bytes
-            stream.idle_ticks = stream.idle_ticks + 1 if is_idle else 0
-            stream.last_unread_bytes = unread_bytes
+            # A stream without unread bytes waits for the client budget instead.
+            if stream.unread is not None and stream.unread() > 0:
+                stream.blocked_ticks += 1
+
+    def stop_waiting(self, revision: int) -> None:
+        """Let the compactions up to `revision` proceed, and so cancel the watchers behind it."""
+        self._urgent_revision = revision
 
     def try_release(self, revision: int, since_tick: int) -> bool:
         """Give up the revisions before `revision`; False if its compaction, begun at `since_tick`, has to wait."""
         if revision <= self.oldest_revision:
             return True
-        if self.ticks - since_tick < WAIT_TICKS_MAX:
+        if self._may_wait(revision, since_tick):
             for watcher in self.lagging:
-                if self._needs_before(watcher, revision) and not _is_stalled(watcher.stream):
+                if self._needs_before(watcher, revision) and self._is_prompt(watcher):
                     return False
         self.oldest_revision = revision
         return True
@@ -71,6 +75,13 @@ class WatchRetention:
             return held[1].events[0].mod_revision <= revision
         return watcher.min_revision <= revision
 
+    def _may_wait(self, revision: int, since_tick: int) -> bool:
+        if self.is_space_short is not None and self.is_space_short():
+            return False
+        return revision > self._urgent_revision and self.ticks - since_tick < WAIT_TICKS_MAX
 
-def _is_stalled(stream: WatchStream) -> bool:
-    return stream.is_blocked and (stream.unread is None or stream.idle_ticks >= STALL_TICKS)
+    def _is_prompt(self, watcher: Watcher) -> bool:
+        stream = watcher.stream
+        if stream.unread is None:
+            return not stream.is_blocked
+        return stream.blocked_ticks - self.lagging[watcher] < CLIENT_TICKS_MAX

@@ -45,12 +45,11 @@ class WatchStream:
         "_closed",
         "_hub",
         "_next_id",
+        "blocked_ticks",
         "compacted_ids",
         "held",
-        "idle_ticks",
         "is_blocked",
         "is_offering",
-        "last_unread_bytes",
         "room",
         "sink",
         "takes_encoded",
@@ -73,10 +72,9 @@ class WatchStream:
         self._closed = False
         self.sink = sink
         self.room = room
-        # By these `watch_retention` tells a client that reads from one that has stalled.
+        # With these, `watch_retention` distinguishes a prompt reader from a slow one.
         self.unread = unread
-        self.last_unread_bytes = 0
-        self.idle_ticks = 0
+        self.blocked_ticks = 0
         self.watchers: dict[int, Watcher] = {}
         # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
         self.compacted_ids: dict[int, None] = {}  # an empty set would take 150 bytes more for each stream

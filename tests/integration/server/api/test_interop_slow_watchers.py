@@ -28,6 +28,7 @@ from tests.kit.clients.v3 import V3, connect
 from tests.kit.fakes.wire import DATA, frame, message
 from tests.kit.processes.proxies import start_proxy
 from tests.kit.processes.servers import Member, program, start, subjects
+from tests.kit.waiting import wait_until
 
 pytestmark = [pytest.mark.real]
 
@@ -202,8 +203,23 @@ def test_a_compaction_spares_a_reading_watcher_and_ends_despite_a_stalled_one(tm
         assert member.http("POST", "/v3/kv/deleterange", b'{"key": "aw==", "range_end": "bA=="}')[0] == 200
         for _ in range(3):
             client.put(b"k", b"later")
-        assert member.http("POST", "/v3/kv/compaction", b'{"revision": %d, "physical": true}' % (PUTS + 5))[0] == 200
+        assert member.http("POST", "/v3/kv/compaction", b'{"revision": %d}' % (PUTS + 5))[0] == 200
         assert received.result() == PUTS + 3
+        wait_until(lambda: member.metric("etcd_debugging_mvcc_db_compaction_keys_total") >= PUTS)
+
+
+@pytest.mark.long
+def test_a_defragmentation_frees_the_space_that_a_slow_watcher_holds(tmp_path: Path) -> None:
+    request = frame(DATA, 0, 1, message(rpc.WatchRequest(create_request=CREATE).SerializeToString()))
+    with start(program("balsad"), tmp_path / "data", "--unsafe-no-fsync") as member, ExitStack() as held:
+        held.enter_context(dial(member, HELLO + opened("Watch/Watch") + request))
+        wait_until(lambda: member.metric("etcd_debugging_mvcc_watcher_total") == 1)
+        client = held.enter_context(connect(member.address))
+        for number in range(PUTS):
+            client.put(b"flood", value(number))
+        assert member.http("POST", "/v3/kv/compaction", b'{"revision": %d}' % (PUTS + 1))[0] == 200
+        assert member.http("POST", "/v3/maintenance/defragment", b"{}")[0] == 200
+        assert member.metric("etcd_mvcc_db_total_size_in_bytes") < 5 * VALUE_SIZE
 
 
 PAST = 150

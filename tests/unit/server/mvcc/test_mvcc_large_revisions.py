@@ -4,7 +4,7 @@ import pytest
 
 from balsad.base.wire import bytes_field
 from balsad.server.mvcc import NoLeases, Store
-from balsad.server.mvcc.watch_retention import STALL_TICKS, WAIT_TICKS_MAX
+from balsad.server.mvcc.watch_retention import CLIENT_TICKS_MAX, WAIT_TICKS_MAX
 from balsad.server.proto import rpc_pb2
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
@@ -117,7 +117,7 @@ def finishes(job):
 
 
 @pytest.mark.parametrize("events_at_once", [50, 1000])
-@pytest.mark.parametrize("full_ticks", [0, 3 * STALL_TICKS])
+@pytest.mark.parametrize("full_ticks", [0, CLIENT_TICKS_MAX - 1])
 def test_a_compaction_waits_for_the_events_and_their_previous_values(events_at_once, full_ticks):
     store = filled(events_at_once)
     reader = Reader(store)
@@ -138,7 +138,9 @@ def test_a_compaction_waits_for_the_events_and_their_previous_values(events_at_o
     assert (reader.is_canceled, newcomer.is_canceled) == (False, True)
 
 
-@pytest.mark.parametrize(("read_bytes", "ticks"), [(0, STALL_TICKS + 1), (1, WAIT_TICKS_MAX)])
+@pytest.mark.parametrize(
+    ("read_bytes", "ticks"), [(0, CLIENT_TICKS_MAX), (50_000, CLIENT_TICKS_MAX), (1 << 20, WAIT_TICKS_MAX)]
+)
 def test_a_compaction_gives_up_on_a_client_that_stalls_or_trickles(read_bytes, ticks):
     store = filled()
     reader = Reader(store)
@@ -153,6 +155,24 @@ def test_a_compaction_gives_up_on_a_client_that_stalls_or_trickles(read_bytes, t
     reader.is_full = False
     settle(store)
     assert reader.is_canceled and not store.watchers.retention.lagging
+
+
+@pytest.mark.parametrize("reason", ["quota", "operator"])
+def test_a_compaction_stops_waiting_when_its_space_is_needed(reason):
+    store = filled()
+    reader = Reader(store)
+    reader.is_full = True
+    delete_all(store)
+    job = write_and_compact(store)
+    assert not finishes(job)
+    if reason == "quota":
+        store.watchers.retention.is_space_short = lambda: True
+    else:
+        store.watchers.retention.stop_waiting(job.revision)
+    assert finishes(job)
+    reader.is_full = False
+    settle(store)
+    assert reader.is_canceled
 
 
 def test_many_watchers_do_not_make_a_small_revision_large():

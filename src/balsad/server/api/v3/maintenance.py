@@ -87,7 +87,7 @@ class MaintenanceApi:
         def proceed() -> None:
             if self._health is not None:
                 self._health.pause("defrag is active")
-            service.defrags.start(done, failed)
+            service.defragment(done, failed)
 
         def done() -> None:
             self._resume()

@@ -475,6 +475,8 @@ class Applier:
 
     def _compact(self, request: rpc_pb2.CompactionRequest) -> Result:
         self._start_compaction(self.store.compact(request.revision))
+        if request.physical:
+            self.store.watchers.retention.stop_waiting(request.revision)
         return self.header.at(self.store.current_revision)
 
     # Leases.

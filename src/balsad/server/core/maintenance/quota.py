@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 DEFAULT_BYTES: Final = 2 * 1024 * 1024 * 1024
 LEASE_COST: Final = 64
+MARGIN_BYTES: Final = 64 << 20
 UNLIMITED: Final = 1 << 62
 
 
@@ -42,6 +43,10 @@ class Quota:
         if headroom > 0:
             return headroom
         return 1 if self.limit_bytes >= 0 else UNLIMITED
+
+    def is_near(self) -> bool:
+        """Whether the db is full, or within a tenth of the quota, or within MARGIN_BYTES of it."""
+        return bool(self._alarms.nospace) or self.bytes_left <= max(MARGIN_BYTES, self.limit_bytes // 10)
 
     def fits(self, cost: int) -> bool:
         return cost < self.bytes_left
