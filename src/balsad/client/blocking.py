@@ -1,6 +1,6 @@
 """Runs the client's coroutines for programs without asyncio: on a small event loop, in a dedicated thread.
 
-    any thread: run(coroutine) --call_from_outside--> the loop's thread: a task
+    any thread: run(coroutine) --call_soon_threadsafe--> the loop's thread: a task
                      '------ waits on a lock <------------- ended
 
 Any number of threads may call at once; their calls share the connection. After a fork the child's first call creates a
@@ -13,7 +13,7 @@ import os
 import threading
 import time
 import weakref
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator
 from typing import TYPE_CHECKING, Any, Final, Generic, ParamSpec, TypeVar, cast
 
 from balsad.client.errors import CallTimeoutError, ClientClosedError
@@ -187,7 +187,7 @@ class Runner:
 
         return self.run(call())
 
-    def iterate(self, source: AsyncIterator[T]) -> Iterator[T]:
+    def iterate(self, source: AsyncIterator[T]) -> Generator[T, None, None]:
         """The items of an asynchronous iterator, one by one."""
         try:
             while True:
@@ -215,7 +215,7 @@ class Runner:
     def _post(self, callback: Callable[..., object], *args: Any) -> None:
         if self._closed:
             raise ClientClosedError
-        self.loop.call_from_outside(callback, *args)
+        self.loop.call_soon_threadsafe(callback, *args)
 
 
 def _close(awaitable: Awaitable[Any]) -> None:
@@ -263,7 +263,7 @@ def _end_jobs(loop: ThreadLoop, jobs: set[_Job[Any]]) -> None:
 
 def _end(loop: ThreadLoop, stop: Any, thread: threading.Thread, process: int) -> None:
     if process == _process and thread.is_alive():
-        loop.call_from_outside(wake, stop)
+        loop.call_soon_threadsafe(wake, stop)
         # The garbage collector may run anywhere, also in the loop's thread.
         if threading.current_thread() is not thread:
             thread.join()

@@ -12,9 +12,11 @@ those that take a `timeout` in place of asyncio's own, and those that take or re
 from __future__ import annotations
 
 import inspect
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
+
+from balsad.client.closing import ClosingIterator
 
 if TYPE_CHECKING:
     from balsad.client.blocking import Runner
@@ -72,11 +74,13 @@ def advancing(method: Callable[[Any], Coroutine[Any, Any, T]]) -> Callable[[Any]
     return call
 
 
-def iterating(method: Callable[Concatenate[Any, P], AsyncIterator[T]]) -> Callable[Concatenate[Any, P], Iterator[T]]:
+def iterating(
+    method: Callable[Concatenate[Any, P], AsyncIterator[T]],
+) -> Callable[Concatenate[Any, P], ClosingIterator[T]]:
     """A method that returns an iterator in place of an asynchronous one."""
 
-    def call(self: Part[Any], /, *args: P.args, **options: P.kwargs) -> Iterator[T]:
-        return self._runner.iterate(self._runner.call(method, self._inner, *args, **options))
+    def call(self: Part[Any], /, *args: P.args, **options: P.kwargs) -> ClosingIterator[T]:
+        return ClosingIterator(self._runner.iterate(self._runner.call(method, self._inner, *args, **options)))
 
     signature = inspect.signature(method)
     returns = signature.return_annotation.replace("AsyncIterator", "Iterator")

@@ -93,7 +93,7 @@ class Direct:
             self._drop()
             self._busy.release()
         elif loop is not None:
-            loop.call_from_outside(self._near.channel.close)
+            loop.call_soon_threadsafe(self._near.channel.close)
 
     def __del__(self) -> None:
         # In a forked child the connection is the parent's.

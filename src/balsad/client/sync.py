@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
@@ -40,6 +41,7 @@ from balsad.client.blocking_methods import (
 )
 from balsad.client.direct import Direct
 from balsad.client.environment import client_options
+from balsad.client.errors import ClientClosedError
 from balsad.client.kv import Key
 from balsad.client.preload import preload
 
@@ -93,6 +95,13 @@ class Watcher(Part[_watch.Watcher]):
     @documented_as(_watch.Watcher.wait_created, TIMEOUT)
     def wait_created(self, *, timeout: float | None = None) -> None:
         self._runner.run(self._inner.wait_created(), timeout=timeout)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        with suppress(ClientClosedError):  # Closing the client has ended the watch.
+            self.cancel()
 
     def __iter__(self) -> Watcher:
         return self

@@ -25,7 +25,7 @@ class ThreadLoop(SmallLoop):
         self._woken.setblocking(False)
         self.watch(self._woken.fileno(), self._on_wake)
 
-    def call_from_outside(self, callback: Callable[..., object], /, *args: Any) -> None:
+    def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> None:
         """`call_soon` for any thread."""
         self.call_soon(callback, *args)
         if self._sleeps:
@@ -59,9 +59,9 @@ class ThreadLoop(SmallLoop):
             try:
                 addresses = socket.getaddrinfo(host, port, type=type)
             except OSError as error:
-                self.call_from_outside(resolved.set_exception, error)
+                self.call_soon_threadsafe(resolved.set_exception, error)
             else:
-                self.call_from_outside(resolved.set_result, addresses)
+                self.call_soon_threadsafe(resolved.set_result, addresses)
 
         threading.Thread(target=look_up, name="balsad-client-names", daemon=True).start()
         addresses: list[Any] = await resolved

@@ -1,66 +1,33 @@
-"""Watches: events of keys as they happen, across lost connections.
-
-    queued --request sent--> asked --created--> watching --canceled--> ended
-       ^                       |                   |  \\
-       '---- stream lost ------'-------------------'   '--queue full--> parked --drained--> queued
-
-Watchers of a client share one stream (two, if some do not require a leader).
-A watcher remembers the revision it must see next, so a new stream, or a
-parked watcher, resumes without a gap and without seeing anything twice.
-
-A watcher whose queue is full is parked: its watch is canceled on the server, and
-created again from the next revision once the queue has been read.
-
-Source: etcd client/v3 watch.go.
-"""
+"""Watches: events of keys as they happen, across lost connections. `watch_stream` speaks the protocol."""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import AsyncIterator, Sequence
-from copy import copy
+from collections.abc import AsyncGenerator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, Self
 
-from balsad.client import codec
+from balsad.client.closing import ClosingAsyncIterator
 from balsad.client.continuity import Continuity
-from balsad.client.errors import CallTimeoutError, ClientClosedError, ClusterReplacedError, error_of_reason, is_passing
-from balsad.client.kv import KV, OPEN_END, Key, key_range
-from balsad.client.loops import sleep, wake
+from balsad.client.errors import ClusterReplacedError
+from balsad.client.kv import KV, Key, key_range
+from balsad.client.loops import sleep
 from balsad.client.messages import (
     Event,
     RangeResponse,
-    ResponseHeader,
-    WatchCancelRequest,
     WatchCreateRequest,
-    WatchProgressRequest,
-    WatchRequest,
     WatchResponse,
 )
+from balsad.client.watch_stream import WatchState, WatchStream
 from balsad.errors import (
-    AuthOldRevisionError,
-    Code,
     CompactedError,
-    InvalidAuthTokenError,
     NoLeaderError,
-    NotSupportedForLearnerError,
-    PermissionDeniedError,
     RequestError,
-    UserEmptyError,
 )
 
 if TYPE_CHECKING:
     from balsad.client.channel import Channel
-    from balsad.client.rpc_stream import RpcStream
 
-_PATH: Final = "/etcdserverpb.Watch/Watch"
-_NO_ID: Final = -1
-_RECONNECT_WAIT_S: Final = 0.05
 _NO_LEADER_WAIT_S: Final = 0.5
-_TOKEN_MIN_S: Final = 1.0
-"""A token issued this recently cannot have expired."""
-_LOGINS_MAX: Final = 20
-_QUEUE_BYTES_MAX: Final = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,14 +40,10 @@ class Change:
     revision: int
 
 
-def _watch_timeout() -> CallTimeoutError:
-    error = CallTimeoutError()
-    error.reason = "the watch received no event in time"
-    return error
-
-
 class Watcher:
-    """One watch: iterate over its responses, and `cancel` it.
+    """One watch: iterate over its responses.
+
+    It ends with `cancel`, at the end of its `async with` block, or when the program drops its last reference.
 
     The iteration raises when the server cancels the watch: CompactedError when
     the revision it needs is gone (its `compact_revision` is the oldest left),
@@ -88,27 +51,30 @@ class Watcher:
     watch would resume on a restored or different cluster.
     """
 
-    def __init__(self, stream: WatchStream, request: WatchCreateRequest, continuity: Continuity | None = None) -> None:
-        self._continuity = continuity
-        self.id = _NO_ID
-        self.error: RequestError | None = None
-        self.compact_revision = 0
-        self._stream = stream
-        self._request = request
-        self._next_revision = request.start_revision
-        self._responses: deque[tuple[WatchResponse, int]] = deque()
-        self._bytes = 0
-        self._waiter: Any = None
-        self._creation: Any = None
-        self._ended = False
-        self._parked = False
-        self._fragments: list[Event] = []
+    def __init__(self, state: WatchState) -> None:
+        self._state = state
+
+    def __del__(self) -> None:
+        self._state.cancel_soon()
+
+    @property
+    def id(self) -> int:
+        """The server's ID of the watch; -1 while it has none."""
+        return self._state.id
+
+    @property
+    def error(self) -> RequestError | None:
+        """The error that ended the watch, if any."""
+        return self._state.error
+
+    @property
+    def compact_revision(self) -> int:
+        """The oldest revision left, if a compaction ended the watch; otherwise 0."""
+        return self._state.compact_revision
 
     def cancel(self) -> None:
         """Cancel the watch; a reader's iteration ends."""
-        if not self._ended:
-            self._stream._drop(self)
-            self._end()
+        self._state.cancel()
 
     async def next(self, *, timeout: float | None = None) -> WatchResponse | None:
         """The next response; None when the watch is over.
@@ -117,32 +83,23 @@ class Watcher:
         is set, and `error` says why. Raises CallTimeoutError after `timeout`
         seconds without a response; the watch remains usable.
         """
-        loop = self._stream._channel.loop
-        deadline = self._stream._channel.stream_deadline(timeout)
-        while not self._responses:
-            if self._ended:
-                return None
-            if self._parked:
-                self._parked = False
-                self._stream._ask(self)
-            if deadline is not None and loop.time() >= deadline:
-                raise _watch_timeout()
-            self._waiter = loop.create_future()
-            timer = None if deadline is None else loop.call_later(deadline - loop.time(), self._wake)
-            try:
-                await self._waiter
-            finally:
-                if timer is not None:
-                    timer.cancel()
-        response, size = self._responses.popleft()
-        self._bytes -= size
-        return response
+        return await self._state.next(timeout=timeout)
 
     async def wait_created(self) -> None:
         """Wait until the server has created the watch; no later write is missed."""
-        while self.id == _NO_ID and not self._ended:
-            self._creation = self._stream._channel.loop.create_future()
-            await self._creation
+        await self._state.wait_created()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *exc: object) -> None:
+        self.cancel()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        self.cancel()
 
     def __aiter__(self) -> Watcher:
         return self
@@ -155,304 +112,6 @@ class Watcher:
             assert self.error is not None
             raise self.error
         return response
-
-    def _wake(self) -> None:
-        waiter, self._waiter = self._waiter, None
-        wake(waiter)
-
-    def _created(self, watch_id: int) -> None:
-        self.id = watch_id
-        creation, self._creation = self._creation, None
-        wake(creation)
-
-    def _end(self) -> None:
-        self._ended = True
-        self._created(_NO_ID)
-        self._wake()
-
-    def _fail(self, error: RequestError, response: WatchResponse | None = None) -> None:
-        """The server ended it: the reader gets one last response."""
-        if not self._ended:
-            self.error = error
-            self._responses.append((response or WatchResponse(canceled=True), 0))
-            self._end()
-
-    def _take(self, response: WatchResponse, size: int) -> bool:
-        """Queue a response; False when the queue is full and the watcher must be parked."""
-        events: Sequence[Event] = response.events
-        if response.fragment:
-            self._fragments += events
-            return True
-        if self._fragments:
-            events = [*self._fragments, *events]
-            self._fragments = []
-        if events:
-            self._next_revision = events[-1].kv.mod_revision + 1
-            namespace = self._stream._channel.namespace
-            if namespace is not None:
-                namespace.strip_events(events)
-            if self._continuity is not None:
-                self._continuity.record_events(events)
-        elif response.header.revision >= self._next_revision:
-            self._next_revision = response.header.revision + 1
-            if self._continuity is not None:
-                self._continuity.record_header(response.header)
-        response.events = list(events)
-        self._responses.append((response, size))
-        self._bytes += size
-        self._wake()
-        return self._bytes <= _QUEUE_BYTES_MAX
-
-
-class WatchStream:
-    """All watches of a client on one gRPC stream."""
-
-    def __init__(self, channel: Channel, *, require_leader: bool) -> None:
-        self._channel = channel
-        self._require_leader = require_leader
-        self._watchers: dict[int, Watcher] = {}
-        self._queued: deque[Watcher] = deque()
-        self._asked: Watcher | None = None
-        self._progress_due = 0
-        self._canceling: set[int] = set()
-        self._call: RpcStream | None = None
-        self._opened_at = 0.0
-        self._is_token_old = False
-        self._logins = 0
-        """New tokens since the last watch was accepted."""
-        self._learners = 0
-        """Members that have rejected it since then, as learners do."""
-        self._task: Any = None
-
-    def watch(self, request: WatchCreateRequest, continuity: Continuity | None = None) -> Watcher:
-        watcher = Watcher(self, request, continuity)
-        self._ask(watcher)
-        return watcher
-
-    def request_progress(self) -> None:
-        """Request one progress notification for all watchers, including those not yet created on the server."""
-        self._progress_due += 1
-        if self._call is None:
-            self._start()
-        else:
-            self._send_next()
-
-    def close(self) -> None:
-        """End every watch."""
-        if self._task is not None:
-            self._task.cancel()
-            self._task = None
-        for watcher in self._all():
-            watcher._end()
-        self._watchers.clear()
-        self._queued.clear()
-        self._asked = None
-
-    def start_over(self) -> None:
-        """In a forked child: each watch resumes from where it was, on a new stream, once it is read."""
-        for watcher in self._all():
-            watcher.id, watcher._fragments, watcher._waiter, watcher._parked = _NO_ID, [], None, True
-        self._watchers, self._queued, self._canceling = {}, deque(), set()
-        self._asked = self._call = self._task = None
-
-    # ---- the shared stream
-
-    def _start(self) -> None:
-        if self._task is None or self._task.done():
-            self._task = self._channel.loop.create_task(self._run())
-
-    def _all(self) -> list[Watcher]:
-        asked = [] if self._asked is None else [self._asked]
-        return [*self._watchers.values(), *asked, *self._queued]
-
-    def _ask(self, watcher: Watcher) -> None:
-        self._queued.append(watcher)
-        if self._call is None:
-            self._start()
-        else:
-            self._send_next()
-
-    def _send_next(self) -> None:
-        """Create the next watcher (one at a time, so that responses can be matched), then request progress if it is
-        due.
-        """
-        if self._asked is not None or self._call is None:
-            return
-        if not self._queued:
-            for _ in range(self._progress_due):
-                self._call.send(WatchRequest(progress_request=WatchProgressRequest()))
-            self._progress_due = 0
-            return
-        watcher = self._asked = self._queued.popleft()
-        request = watcher._request
-        request.start_revision = watcher._next_revision
-        namespace = self._channel.namespace
-        if namespace is not None:
-            request = copy(request)
-            request.key = namespace.key(request.key or OPEN_END)
-            request.range_end = namespace.range_end(request.range_end)
-        self._call.send(WatchRequest(create_request=request))
-
-    def _drop(self, watcher: Watcher) -> None:
-        """Remove a watcher, also on the server."""
-        if watcher.id != _NO_ID:
-            self._cancel_id(watcher.id)
-            self._watchers.pop(watcher.id, None)
-        elif watcher in self._queued:
-            self._queued.remove(watcher)
-        # A requested watch stays until its response arrives, so that responses keep their order.
-
-    def _cancel_id(self, watch_id: int) -> None:
-        if watch_id not in self._canceling and self._call is not None:
-            self._canceling.add(watch_id)
-            self._call.send(WatchRequest(cancel_request=WatchCancelRequest(watch_id=watch_id)))
-
-    async def _run(self) -> None:
-        try:
-            while self._all() or self._progress_due:
-                try:
-                    await self._serve_stream()
-                except ClientClosedError:
-                    return
-                except RequestError as error:
-                    if isinstance(error, NoLeaderError) or not self._may_resume(error):
-                        for watcher in self._all():
-                            watcher._fail(error)
-                        self._watchers.clear()
-                        self._queued.clear()
-                        self._asked = None
-                        return
-                await sleep(self._channel.loop, _RECONNECT_WAIT_S)
-        finally:
-            self._call = None
-
-    def _may_resume(self, error: RequestError) -> bool:
-        """Whether a new stream may succeed after this error."""
-        if isinstance(error, NotSupportedForLearnerError):
-            # Another endpoint may be a voter.
-            self._learners += 1
-            return self._learners < len(self._channel.links)
-        # Each stream begins with a new token.
-        return is_passing(error) or getattr(error, "status", error.code) == Code.INTERNAL or self._lacks_login(error)
-
-    def _lacks_login(self, error: RequestError) -> bool:
-        """Whether the token caused the error: it expired while the stream was open, or predates a change of users.
-
-        Older members report this as a permission error, too.
-        """
-        if self._channel.authenticate is None or self._logins > _LOGINS_MAX:
-            return False
-        self._logins += 1
-        if not isinstance(error, InvalidAuthTokenError):
-            self._channel.token_at = -1.0
-        is_old = self._channel.loop.time() - self._opened_at > _TOKEN_MIN_S
-        return isinstance(error, InvalidAuthTokenError | AuthOldRevisionError | UserEmptyError) or (
-            is_old and isinstance(error, PermissionDeniedError)
-        )
-
-    async def _serve_stream(self) -> None:
-        """Open the stream, create every watcher, and deliver events until it fails. Raises RequestError."""
-        call = await self._channel.stream(_PATH, require_leader=self._require_leader)
-        self._opened_at, self._is_token_old = self._channel.loop.time(), False
-        self._queued.extendleft(reversed([*self._watchers.values(), *([] if self._asked is None else [self._asked])]))
-        for watcher in self._watchers.values():
-            watcher.id = _NO_ID
-            watcher._fragments = []
-        self._watchers = {}
-        self._asked = None
-        self._canceling = set()
-        self._queued = deque(watcher for watcher in self._queued if not watcher._ended)
-        self._call = call
-        try:
-            self._send_next()
-            while not self._is_token_old:
-                data = await call.read()
-                if data is None:
-                    return
-                response = codec.decode(WatchResponse, data)
-                if response.created and not response.canceled and self._asked is not None:
-                    await self._verify_history(self._asked, response.header)
-                self._on_response(response, len(data))
-        finally:
-            self._call = None
-            call.cancel()
-
-    async def _verify_history(self, watcher: Watcher, header: ResponseHeader) -> None:
-        """End a watcher that would resume on another history. Raises RequestError if the check must be repeated."""
-        if watcher._continuity is None or watcher._ended:
-            return
-        try:
-            await watcher._continuity.verify(KV(self._channel), watcher._request.key or OPEN_END, header)
-        except RequestError as error:
-            if is_passing(error) or isinstance(error, ClientClosedError):
-                raise
-            watcher._fail(error)
-        else:
-            watcher._continuity.record_header(header)
-
-    def _on_response(self, response: WatchResponse, size: int) -> None:
-        if response.created:
-            self._on_created(response)
-            return
-        if response.watch_id == _NO_ID and not response.canceled and not response.events:
-            for watcher in list(self._watchers.values()):
-                self._deliver(watcher, WatchResponse(header=response.header), 0)
-            return
-        recipient = self._watchers.get(response.watch_id)
-        if response.canceled:
-            self._canceling.discard(response.watch_id)
-            if recipient is not None:
-                self._watchers.pop(response.watch_id, None)
-                self._on_canceled(recipient, response)
-        elif recipient is not None:
-            self._deliver(recipient, response, size)
-        else:
-            self._cancel_id(response.watch_id)
-
-    def _deliver(self, watcher: Watcher, response: WatchResponse, size: int) -> None:
-        if not watcher._take(response, size):
-            self._cancel_id(watcher.id)
-            self._watchers.pop(watcher.id, None)
-            watcher.id = _NO_ID
-            watcher._parked = True
-
-    def _on_created(self, response: WatchResponse) -> None:
-        watcher, self._asked = self._asked, None
-        if watcher is not None:
-            if response.watch_id == _NO_ID or (response.canceled and response.cancel_reason):
-                error = error_of_reason(response.cancel_reason)
-                if self._lacks_login(error):
-                    # The next stream creates this watcher first.
-                    self._is_token_old, self._asked = True, watcher
-                    if not watcher._next_revision and response.header.revision:
-                        # "From now on" refers to the time of the first request.
-                        watcher._next_revision = response.header.revision + 1
-                    return
-                watcher._fail(error)
-            elif watcher._ended:
-                self._cancel_id(response.watch_id)
-            else:
-                self._logins = self._learners = 0
-                watcher._created(response.watch_id)
-                self._watchers[watcher.id] = watcher
-                if not watcher._next_revision:
-                    watcher._next_revision = response.header.revision + 1
-        self._send_next()
-
-    def _on_canceled(self, watcher: Watcher, response: WatchResponse) -> None:
-        if response.compact_revision:
-            # etcd keeps the watcher until it is canceled, and meanwhile ignores the stream's progress requests.
-            self._cancel_id(response.watch_id)
-            watcher.compact_revision = response.compact_revision
-            response.events = []
-            error = CompactedError()
-            error.compact_revision = response.compact_revision
-            watcher._fail(error, response)
-        elif response.cancel_reason:
-            response.events = []
-            watcher._fail(error_of_reason(response.cancel_reason), response)
-        else:
-            watcher._end()
 
 
 class Watches:
@@ -503,19 +162,19 @@ class Watches:
             filters=list(filters),
             fragment=fragment,
         )
-        return self._stream(require_leader).watch(request, Continuity() if verify_history else None)
+        return Watcher(self._stream(require_leader).watch(request, Continuity() if verify_history else None))
 
     def __call__(
         self, key: Key, *, prefix: bool = False, revision: int = 0, timeout: float | None = None
-    ) -> AsyncIterator[Change]:
+    ) -> ClosingAsyncIterator[Change]:
         """The changes of a key or prefix, from `revision` on (0: from now on).
 
         Raises CallTimeoutError after waiting `timeout` seconds for the next change, CompactedError if the changes since
         `revision` were compacted, and ClusterReplacedError if the cluster was restored or replaced.
         """
-        return self._changes(self.watch(key, prefix=prefix, revision=revision), timeout)
+        return ClosingAsyncIterator(self._changes(self.watch(key, prefix=prefix, revision=revision), timeout))
 
-    async def _changes(self, watcher: Watcher, timeout: float | None) -> AsyncIterator[Change]:
+    async def _changes(self, watcher: Watcher, timeout: float | None) -> AsyncGenerator[Change, None]:
         loop = self._channel.loop
         deadline = self._channel.stream_deadline(timeout)
         try:
@@ -535,12 +194,11 @@ class Watches:
         if not isinstance(canceled.error, NoLeaderError):
             raise canceled.error
         await sleep(self._channel.loop, _NO_LEADER_WAIT_S)
-        canceled._request.start_revision = canceled._next_revision
-        return canceled._stream.watch(canceled._request, canceled._continuity)
+        return Watcher(canceled._state.resumed())
 
-    async def follow(
+    def follow(
         self, key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False, revision: int = 0
-    ) -> AsyncIterator[RangeResponse | WatchResponse]:
+    ) -> ClosingAsyncIterator[RangeResponse | WatchResponse]:
         """All keys of a range, then every change, for as long as it is iterated.
 
         A RangeResponse has all keys: discard what you knew. It comes first, and again after a compaction of changes not
@@ -548,6 +206,11 @@ class Watches:
         A program that stored its state passes the `revision` that it needs next, and skips the first RangeResponse.
         """
         first, end = key_range(key, range_end, prefix=prefix, from_key=from_key)
+        return ClosingAsyncIterator(self._follow(first, end, revision))
+
+    async def _follow(
+        self, first: bytes, end: bytes, revision: int
+    ) -> AsyncGenerator[RangeResponse | WatchResponse, None]:
         while True:
             continuity = Continuity(revision - 1)
             if not revision:
@@ -556,7 +219,7 @@ class Watches:
                 revision = snapshot.header.revision + 1
                 yield snapshot
             request = WatchCreateRequest(key=first, range_end=end, start_revision=revision)
-            watcher = self._stream(require_leader=True).watch(request, continuity)
+            watcher = Watcher(self._stream(require_leader=True).watch(request, continuity))
             try:
                 while response := await watcher.next():
                     if response.canceled:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import queue
 import threading
+import weakref
 from collections.abc import Callable, Iterator, Sequence
 from typing import IO, Any, Final
 
@@ -305,7 +306,7 @@ class Etcd3Client:
         self.watcher.cancel(watch_id)
 
     def watch_response(self, key: Key, **options: Any) -> tuple[Iterator[WatchResponse], Callable[[], None]]:
-        """An iterator over the responses of a watch, and a function that ends it."""
+        """An iterator over the responses of a watch, and a function that ends it. So does dropping the iterator."""
         responses: queue.SimpleQueue[Any] = queue.SimpleQueue()
         number = self.add_watch_callback(key, responses.put, **options)
         is_over = threading.Event()
@@ -325,10 +326,17 @@ class Etcd3Client:
                 if response is not None and not is_over.is_set():
                     yield response
 
-        return iterate(), cancel
+        def abandon() -> None:
+            self.watcher.cancel(number)
+            while not responses.empty():  # `cancel` may keep the queue alive.
+                responses.get()
+
+        iterator = iterate()
+        weakref.finalize(iterator, abandon).atexit = False
+        return iterator, cancel
 
     def watch(self, key: Key, **options: Any) -> tuple[Iterator[Event], Callable[[], None]]:
-        """An iterator over the events of a watch, and a function that ends it."""
+        """An iterator over the events of a watch, and a function that ends it. So does dropping the iterator."""
         responses, cancel = self.watch_response(key, **options)
         return response_to_event_iterator(responses), cancel
 

@@ -85,9 +85,10 @@ class Watcher:
             self._watches.pop(number, None)
 
     def cancel(self, number: int) -> None:
+        """End a watch and its thread. It does not block, because the garbage collector calls it too."""
         watcher = self._watches.pop(number, None)
         if watcher is not None:
-            watcher.cancel()
+            watcher._inner._state.cancel_soon()
 
     def close(self) -> None:
         """End all watches without calling their callbacks."""

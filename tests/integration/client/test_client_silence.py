@@ -66,7 +66,7 @@ def test_a_watch_and_a_session_leave_an_unresponsive_member(members: tuple[Membe
             # The session's lease is that of the other cluster: the awake member says so, which is an answer.
             await session.wait_expired()
             async with Client([awake.endpoint], timeout=TIMEOUT_S) as writer:
-                while not watcher._responses:
+                while not watcher._state._responses:
                     await writer.kv.put("moved", "v")
                     await asyncio.sleep(0.05)
 

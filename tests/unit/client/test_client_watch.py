@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from balsad.client import watch as watch_module
+from balsad.client import watch_stream as watch_module
 from balsad.client.errors import RpcError
 from balsad.client.loops import sleep
 from balsad.client.messages import Event, KeyValue, ResponseHeader, WatchResponse
