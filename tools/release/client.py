@@ -30,7 +30,7 @@ The distribution balsad contains the same client. Both can be installed side by 
 
 def build(source: Source, dist: Path) -> list[Path]:
     """Write the wheel; the same source gives the same bytes."""
-    contents = {f"{DIRECTORY}/{path.relative_to(SRC)}": path.read_bytes() for path in modules()}
+    contents = {f"{DIRECTORY}/{path.relative_to(SRC).as_posix()}": path.read_bytes() for path in modules()}
     contents[f"{DIRECTORY}/balsad/py.typed"] = b""
     contents["balsad.py"] = Path(__file__).with_name("client_loader.py").read_bytes()
     contents[f"{DIRECTORY}.pth"] = f"{DIRECTORY}\n".encode()  # for type checkers and editors, which run no loader
