@@ -7,6 +7,23 @@ markdown_extensions:
   - toc:
       # The anchors that a repository browser gives to headings, Chinese ones included.
       slugify: !!python/name:markdown.extensions.toc.slugify_unicode
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [src]
+          options:
+            docstring_style: null
+            filters: ["!^_", "^__call__$", "^__init__$"]
+            heading_level: 3
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            show_bases: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
 validation:
   omitted_files: warn
   unrecognized_links: warn
@@ -54,6 +71,7 @@ nav:
       - guides/python-locks.md
       - guides/python-etcd3.md
       - guides/python-tests.md
+      - reference/python-api.md
   - Reference:
       - reference/balsadm.md
       - reference/cluster-file.md

@@ -64,7 +64,12 @@ def _in_chinese(page: str) -> str:
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """The first column is set as code."""
     lines = [header, ["---"] * len(header), *([f"`{first}`", *rest] for first, *rest in rows)]
-    return "\n".join("| " + " | ".join(cell.replace("|", "\\|") for cell in line) + " |" for line in lines)
+    return "\n".join("| " + " | ".join(_escape(cell) for cell in line) + " |" for line in lines)
+
+
+def _escape(cell: str) -> str:
+    """Keep `|` from ending a cell, and `[A][B]` from becoming a link."""
+    return cell.replace("|", "\\|").replace("][", "]\\[")
 
 
 def _commands() -> Iterator[str]:

@@ -80,6 +80,9 @@ def test_the_site_builds_without_broken_links(tmp_path):
     command = [BIN / "mkdocs", "build", "--strict", "--site-dir", tmp_path]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
+    api = (tmp_path / "reference/python-api/index.html").read_text()
+    for name in ("client.Client.put", "client.watch.Watcher.cancel", "testing.Member", "server.embed.open_member"):
+        assert f'id="balsad.{name}"' in api
 
 
 @pytest.mark.long
