@@ -218,7 +218,7 @@ class WatchHub:
 
     def tick(self) -> None:
         """Call this every `watch_retention.TICK_S` while there are lagging watchers."""
-        self.retention.tick(self._blocked)
+        self.retention.tick()
 
     def keeps_waiting(self, watcher: Watcher) -> bool:
         """Whether a watcher is WAITING, and its sink has space. Without space it becomes unsynced."""
@@ -450,7 +450,7 @@ class WatchHub:
 
     def _fall_behind(self, watcher: Watcher) -> None:
         self.synced.remove(watcher)
-        self.retention.lagging.setdefault(watcher, watcher.stream.blocked_ticks)
+        self.retention.lagging[watcher] = 0
 
     def _make_unsynced(self, watcher: Watcher) -> None:
         stream = watcher.stream

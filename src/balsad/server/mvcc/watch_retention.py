@@ -12,11 +12,10 @@ asked for it. Time is counted in ticks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc.watch_stream import WatchStream
     from balsad.server.mvcc.watcher_group import Watcher
 
 TICK_S: Final = 0.25
@@ -30,20 +29,21 @@ class WatchRetention:
     __slots__ = ("_urgent_revision", "is_space_short", "lagging", "oldest_revision", "ticks")
 
     def __init__(self) -> None:
-        # For each watcher, the `blocked_ticks` of its stream when it fell behind.
+        # For each watcher, the ticks for which it has waited for its client since it fell behind.
         self.lagging: dict[Watcher, int] = {}
         self.oldest_revision = -1
         self.ticks = 0
         self.is_space_short: Callable[[], bool] | None = None
         self._urgent_revision = -1
 
-    def tick(self, blocked: Iterable[WatchStream]) -> None:
-        """Charge one tick to each stream that waits for its client."""
+    def tick(self) -> None:
+        """Charge one tick to each watcher that waits for its client."""
         self.ticks += 1
-        for stream in blocked:
-            # A stream without unread bytes waits for the client budget instead.
-            if stream.unread is not None and stream.unread() > 0:
-                stream.blocked_ticks += 1
+        for watcher in self.lagging:
+            # Without unread bytes, it waits for the member or for the client budget instead.
+            unread = watcher.stream.unread
+            if unread is not None and unread() > 0:
+                self.lagging[watcher] += 1
 
     def stop_waiting(self, revision: int) -> None:
         """Let the compactions up to `revision` proceed, and so cancel the watchers behind it."""
@@ -84,4 +84,4 @@ class WatchRetention:
         stream = watcher.stream
         if stream.unread is None:
             return not stream.is_blocked
-        return stream.blocked_ticks - self.lagging[watcher] < CLIENT_TICKS_MAX
+        return self.lagging[watcher] < CLIENT_TICKS_MAX

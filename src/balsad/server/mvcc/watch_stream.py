@@ -45,7 +45,6 @@ class WatchStream:
         "_closed",
         "_hub",
         "_next_id",
-        "blocked_ticks",
         "compacted_ids",
         "held",
         "is_blocked",
@@ -74,7 +73,6 @@ class WatchStream:
         self.room = room
         # With these, `watch_retention` distinguishes a prompt reader from a slow one.
         self.unread = unread
-        self.blocked_ticks = 0
         self.watchers: dict[int, Watcher] = {}
         # Ids of watches that a compaction has ended. As in etcd they stay in use until the client cancels them.
         self.compacted_ids: dict[int, None] = {}  # an empty set would take 150 bytes more for each stream

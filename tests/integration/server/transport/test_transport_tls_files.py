@@ -191,6 +191,7 @@ def test_a_block_in_the_trust_file_that_is_no_certificate(block: str, what: str,
 
 def test_an_own_certificate_with_a_short_key_is_presented_for_the_peer_to_validate(files: Files) -> None:
     """As in Go. The certificates of other parties are validated as usual."""
+    usual = files.serve()
     files.cert.write_bytes((weak := issue("weak", key=rsa.generate_private_key(65537, 1024))).pem)
     files.key.write_bytes(weak.key_pem)
     server = files.serve()
@@ -200,9 +201,7 @@ def test_an_own_certificate_with_a_short_key_is_presented_for_the_peer_to_valida
 
     (warning,) = limits_of(files.tls())
     assert warning.startswith(f"clients may refuse the certificate {files.cert}: its key is too short to be safe")
-    assert {suite["name"] for suite in server.get_ciphers()} == {
-        suite["name"] for suite in ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).get_ciphers()
-    }
+    assert {suite["name"] for suite in server.get_ciphers()} == {suite["name"] for suite in usual.get_ciphers()}
     shake_hands(make_context(ServerTls(cert_file=str(files.cert), key_file=str(files.key))), lenient_client)
     lenient_client.load_cert_chain(files.cert, files.key)
     with pytest.raises(ssl.SSLError):
