@@ -17,15 +17,15 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from bench import h2load, load
-from bench.connection import LoadError
-from bench.contenders import COMPILED, UNCOMPILED, Contender, balsad
-from bench.figures import OTHERS
-from bench.report import Progress
+from bench.cells.single import GROUP, load_cell
+from bench.harness.contenders import COMPILED, UNCOMPILED, Contender, balsad
+from bench.harness.settings import Settings
+from bench.loads import h2load, load
+from bench.loads.connection import LoadError
+from bench.loads.workloads import PUT_ONE
+from bench.reports.figures import OTHERS
+from bench.reports.report import Progress
 from bench.run import raise_open_file_limit
-from bench.settings import Settings
-from bench.single import GROUP, load_cell
-from bench.workloads import PUT_ONE
 from tests.kit.processes.servers import Program
 
 CLIENT_COUNTS = ((1, 1), (10, 10), (100, 10))

@@ -20,11 +20,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from bench.contenders import etcd
+from bench.harness.contenders import etcd
 from tests.kit.judges import cache
 from tests.kit.processes.servers import start
 
-CALLS_SCRIPT: Final = Path(__file__).with_name("client_calls.py")
+CALLS_SCRIPT: Final = Path(__file__).parent / "loads" / "client_calls.py"
 BASELINE: Final = "aetcd"
 MODES: Final = {"one": "sequential", "many": "concurrent"}
 LIBRARIES: Final = {

@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from bench import published
-from bench.contenders import COMPILED, ETCD, UNCOMPILED
-from bench.documents import Documents, Row, RunError, format_ratio, markdown_table, publish, with_range
-from bench.figures import OTHERS
-from bench.kubernetes import WRITES_IN_FLIGHT
-from bench.published import Line
-from bench.stress import POD_BYTES
+from bench.cells.kubernetes import WRITES_IN_FLIGHT
+from bench.cells.stress import POD_BYTES
+from bench.harness.contenders import COMPILED, ETCD, UNCOMPILED
+from bench.reports import published
+from bench.reports.documents import Documents, Row, RunError, format_ratio, markdown_table, publish, with_range
+from bench.reports.figures import OTHERS
+from bench.reports.published import Line
 
 BUILDS: Final = (UNCOMPILED, COMPILED)
 OTHERS_MAX: Final = 0.2

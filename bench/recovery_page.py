@@ -10,9 +10,9 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from bench.contenders import COMPILED
-from bench.documents import Documents, Row, RunError, format_ratio, publish
-from bench.published import RECOVERY_HEADLINES
+from bench.harness.contenders import COMPILED
+from bench.reports.documents import Documents, Row, RunError, format_ratio, publish
+from bench.reports.published import RECOVERY_HEADLINES
 
 LABELS: Final = {
     "restore-backup": "`restore` from a backup",

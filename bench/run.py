@@ -25,27 +25,23 @@ from pathlib import Path
 import pytest
 
 from balsad import __version__
-from bench import (
-    cluster,
-    h2load,
-    kubernetes,
-    large,
-    listing_load,
-    load,
-    published,
-    restart,
-    scale,
-    secure,
-    single,
-    small_writes,
-    stress,
-    watch_load,
+from bench.cells import cluster, kubernetes, large, restart, scale, secure, single, small_writes, stress
+from bench.harness.contenders import (
+    COMPILED,
+    ROOT,
+    UNCOMPILED,
+    Contender,
+    balsad,
+    custom_server,
+    describe_interpreter,
+    etcd,
 )
-from bench.connection import LoadError
-from bench.contenders import COMPILED, ROOT, UNCOMPILED, Contender, balsad, custom_server, describe_interpreter, etcd
-from bench.figures import Row, Sample, rows
-from bench.report import LOAD_HEADING, Progress, is_load, json_line, lines, summary
-from bench.settings import Cell, Settings
+from bench.harness.settings import Cell, Settings
+from bench.loads import h2load, listing_load, load, watch_load
+from bench.loads.connection import LoadError
+from bench.reports import published
+from bench.reports.figures import Row, Sample, rows
+from bench.reports.report import LOAD_HEADING, Progress, is_load, json_line, lines, summary
 
 GROUPS = {
     module.GROUP: module.cells
@@ -205,7 +201,7 @@ def run(options: argparse.Namespace) -> list[Row]:
             compact_s=options.compact_seconds,
         )
         if not options.json:
-            generator = "h2load" if uses_h2load else "bench.load"
+            generator = "h2load" if uses_h2load else "bench.loads.load"
             progress.clear()
             print(f"load generator: {generator}, {options.pairs} rounds of {options.seconds:g} s; fsync is on")
         is_heading_printed = False

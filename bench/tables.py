@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from bench.contenders import COMPILED, ETCD, UNCOMPILED
-from bench.figures import FIGURES
+from bench.harness.contenders import COMPILED, ETCD, UNCOMPILED
+from bench.reports.figures import FIGURES
 
 Rows = Mapping[str, Mapping[str, Any]]
 """By build, the objects that `make bench ARGS=--json` printed for one cell."""

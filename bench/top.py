@@ -27,10 +27,10 @@ from typing import Final
 
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.client.sync import Client
-from bench.connection import LoadError
-from bench.contenders import FLAGS
-from bench.cpu import Meter
-from bench.stress import POD_BYTES, QUOTA_FLAG
+from bench.cells.stress import POD_BYTES, QUOTA_FLAG
+from bench.harness.contenders import FLAGS
+from bench.harness.cpu import Meter
+from bench.loads.connection import LoadError
 from tests.kit.clients import kubeload
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import newest

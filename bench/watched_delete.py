@@ -22,15 +22,16 @@ from balsad.client import Client
 from balsad.client.messages import WatchCreateRequest, WatchRequest
 from balsad.errors import RequestError
 from balsad.server.proto import rpc_pb2 as rpc
-from bench import contenders, store
-from bench.background import background
-from bench.connection import LoadError, call
-from bench.contenders import COMPILED, ETCD, FLAGS, UNCOMPILED, Contender
-from bench.cpu import Meter
-from bench.documents import PAGE, Documents, markdown_table
+from bench.harness import contenders
+from bench.harness.contenders import COMPILED, ETCD, FLAGS, UNCOMPILED, Contender
+from bench.harness.cpu import Meter
+from bench.loads import store
+from bench.loads.background import background
+from bench.loads.connection import LoadError, call
+from bench.loads.workloads import large_key
 from bench.page import OTHERS_MAX
+from bench.reports.documents import PAGE, Documents, markdown_table
 from bench.run import describe_conditions, parse_arguments
-from bench.workloads import large_key
 from tests.kit.clusters.clusters import Cluster, cluster
 
 TIMEOUT_S: Final = 600

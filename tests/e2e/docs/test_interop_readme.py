@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from balsad.testing import Member
-from bench.documents import Documents
-from bench.published import RECOVERY_HEADLINES
 from bench.recovery_page import LABELS
+from bench.reports.documents import Documents
+from bench.reports.published import RECOVERY_HEADLINES
 from tests.kit.balsadm.demo import running_demo
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -10,12 +10,13 @@ import grpc
 import pytest
 
 from balsad.server.proto import rpc_pb2 as rpc
-from bench import h2load, load, single
-from bench.connection import LoadError, call
-from bench.cpu import Meter
-from bench.load import Load, Request, Target
-from bench.settings import Generate
-from bench.workloads import PUT_ONE, RANGE_LINEARIZABLE, VALUE, Workload, stored_key
+from bench.cells import single
+from bench.harness.cpu import Meter
+from bench.harness.settings import Generate
+from bench.loads import h2load, load
+from bench.loads.connection import LoadError, call
+from bench.loads.load import Load, Request, Target
+from bench.loads.workloads import PUT_ONE, RANGE_LINEARIZABLE, VALUE, Workload, stored_key
 from tests.kit.fakes.misbehaving_member import LyingMember
 
 needs_h2load = pytest.mark.skipif(not h2load.is_installed(), reason="h2load is not installed")

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from bench.connection import DATA, frame
-from bench.watch_load import VALUE, count_marks
+from bench.loads.connection import DATA, frame
+from bench.loads.watch_load import VALUE, count_marks
 
 
 def framed(payload: bytes, sizes: list[int]) -> bytes:

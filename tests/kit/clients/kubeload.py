@@ -1,4 +1,4 @@
-"""The load generator `bench/kubeload`, for tests at the size of a large Kubernetes cluster."""
+"""The load generator `bench/loads/kubeload`, for tests at the size of a large Kubernetes cluster."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from bench.go_generators import SOURCE
-from bench.stress import POD_BYTES
+from bench.cells.stress import POD_BYTES
+from bench.loads.go_generators import SOURCE
 
 PODS_PER_GIB = 175_000
 

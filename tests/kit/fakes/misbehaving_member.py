@@ -5,7 +5,7 @@ from __future__ import annotations
 from balsad.errors import Code
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.transport import Call
-from bench.workloads import PUT, RANGE
+from bench.loads.workloads import PUT, RANGE
 from tests.kit.processes.running_server import Running
 
 

@@ -6,10 +6,11 @@ import json
 
 import pytest
 
-from bench import page, published
-from bench.documents import READMES, Documents, RunError, publish
-from bench.figures import FIGURES, Row
-from bench.report import json_line
+from bench import page
+from bench.reports import published
+from bench.reports.documents import READMES, Documents, RunError, publish
+from bench.reports.figures import FIGURES, Row
+from bench.reports.report import json_line
 from bench.run import describe_conditions, parse_arguments, select_cells
 
 CONDITIONS = describe_conditions(parse_arguments(["--seconds=15"]))

@@ -4,9 +4,10 @@ from dataclasses import asdict
 
 import pytest
 
-from bench import recovery, recovery_page
-from bench.documents import READMES, Documents, RunError
-from bench.recovery_cost import Cost
+from bench import recovery_page
+from bench.recovery import comparison as recovery
+from bench.recovery.cost import Cost
+from bench.reports.documents import READMES, Documents, RunError
 
 
 def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> dict:

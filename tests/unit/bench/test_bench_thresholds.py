@@ -7,9 +7,10 @@ import math
 
 import pytest
 
-from bench import failover, report
-from bench.contenders import ETCD, UNCOMPILED
-from bench.figures import Row, Threshold, rows
+from bench.cells import failover
+from bench.harness.contenders import ETCD, UNCOMPILED
+from bench.reports import report
+from bench.reports.figures import Row, Threshold, rows
 
 
 def row(ours: list[float], theirs: list[float], *limits: Threshold, figure: str = "per_s") -> Row:

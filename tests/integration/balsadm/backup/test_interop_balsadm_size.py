@@ -23,7 +23,7 @@ import pytest
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from bench.cpu import cpu_seconds, memory_mib
+from bench.harness.cpu import cpu_seconds, memory_mib
 from tests.kit.clients import kubeload
 from tests.kit.clients.v3 import connect
 from tests.kit.hosts.recover_hosts import operated

@@ -17,8 +17,8 @@ import pytest
 
 from balsad.errors import TooManyRequestsError
 from balsad.server.proto import rpc_pb2
-from bench.connection import Connection, call, connect, grpc_message, run_loop
-from bench.workloads import PUT, TXN, put_request, puts_request
+from bench.loads.connection import Connection, call, connect, grpc_message, run_loop
+from bench.loads.workloads import PUT, TXN, put_request, puts_request
 from tests.kit.clients.v3 import connect as connect_v3
 from tests.kit.clusters.clusters import cluster
 from tests.kit.processes.servers import Member, balsad, real, start

@@ -1,0 +1,1 @@
+"""What every benchmark needs: its settings, the servers, and their CPU time and memory."""

@@ -1,0 +1,1 @@
+"""Repairs by balsadm, beside the same repairs by a script."""

@@ -1,0 +1,44 @@
+#!/bin/sh
+# The procedures of etcd's operations guide, without checks and without typing: `sh by_hand.sh PROCEDURE ...`.
+# The environment has ADDRESSES (of m1, m2 and m3), INITIAL_CLUSTER and DATA_DIR. etcdctl and etcdutl are on the PATH.
+# shellcheck disable=SC2029,SC2086,SC2153
+set -eu
+
+ctl() { etcdctl --endpoints "http://${ADDRESSES%% *}:2379" --command-timeout 600s "$@"; }
+
+backup() {
+    ctl snapshot save snapshot.db
+    etcdutl snapshot restore snapshot.db --data-dir test
+    rm -r test
+}
+
+# Replaces m3.
+member() {
+    address=${ADDRESSES##* }
+    old=$(ctl member list | grep "$address" | cut -d , -f 1)
+    until ctl member remove "$old"; do sleep 0.2; done
+    until ctl member add m3 --peer-urls "http://$address:2380"; do sleep 0.2; done
+    ssh "$address" "echo ETCD_INITIAL_CLUSTER_STATE=existing >> /etc/etcd.env; systemctl start --no-block etcd"
+}
+
+# FILE [FLAG], on all hosts at once.
+restore() {
+    number=0 jobs=
+    for address in $ADDRESSES; do
+        number=$((number + 1))
+        ssh "$address" "set -e; cat > /srv/snapshot.db; mv $DATA_DIR $DATA_DIR.old
+            etcdutl snapshot restore /srv/snapshot.db ${2:-} --data-dir $DATA_DIR --name m$number \
+                --initial-cluster $INITIAL_CLUSTER --initial-advertise-peer-urls http://$address:2380
+            systemctl start --no-block etcd; rm /srv/snapshot.db" < "$1" &
+        jobs="$jobs $!"
+    done
+    for job in $jobs; do wait "$job"; done
+}
+
+# From the db of m1.
+quorum() {
+    ssh "${ADDRESSES%% *}" "systemctl stop etcd && cat $DATA_DIR/member/snap/db" > survivor.db
+    restore survivor.db --skip-hash-check
+}
+
+"$@"

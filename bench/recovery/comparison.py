@@ -1,0 +1,196 @@
+"""The recovery benchmark: balsadm beside the guide's procedure as a script. `python -m bench.recovery --help`.
+
+Both repair the same failure of three members of real etcd on systemd hosts, over real ssh. The clock stops when every
+affected member serves the last key; for a backup, when the command ends. Each result is printed as soon as it is
+known: as a line of JSON on standard output, and as text on standard error. It needs root, systemd and sshd.
+With --pods, the members are those of a StatefulSet instead (recovery_pods.py).
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Final
+
+from bench.harness import contenders
+from bench.harness.contenders import COMPILED, ROOT, UNCOMPILED
+from bench.loads.connection import LoadError
+from bench.recovery import pods as recovery_pods
+from bench.recovery.copies import measure_copies
+from bench.recovery.cost import Cost, measure_command, print_result
+from bench.recovery.site import DATA_DIR, Site, open_site, serves_at, write_snapshot
+from tests.kit.hosts.systemd_hosts import SystemdHost
+from tests.kit.judges import newest
+from tests.kit.processes import sandbox
+
+ROWS: Final = ("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage")
+"""In the order in which they run."""
+_RECOVER_ROWS: Final = {
+    "member": ("member", 2, ("member", "m3")),
+    "member-outage": ("member", 2, ()),
+    "quorum": ("quorum", 1, ("quorum",)),
+    "quorum-outage": ("quorum", 1, ()),
+}
+"""The script's procedure, the number of members that keep their data, and the arguments of `balsadm recover`."""
+_MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
+_NOTICED_S: Final = 3.0
+"""Until the other members have noticed a failure."""
+_CONNECTED_S: Final = 6.0
+"""etcd accepts a change of members only after its peers have been connected for 5 s."""
+
+
+class Benchmark:
+    """One run of the rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
+
+    def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path) -> None:
+        self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
+        self._work, self._target = site.directory / "operator", site.directory / "target"
+        self._has_backup = False
+        shutil.rmtree(self._target, ignore_errors=True)
+        self._target.mkdir()
+        self._restore_by_hand = self._by_hand(site.hosts, "restore", str(snapshot))
+
+    def measure(self, row: str) -> tuple[Cost, Cost]:
+        """By hand, and with balsadm."""
+        hosts, target = self._site.hosts, f"--target={self._target}"
+        if row == "backup":
+            self._has_backup = True
+            return self._by_hand((), "backup"), self._with_balsadm((), "backup", "run", target)
+        if row in _RECOVER_ROWS:
+            procedure, survivors, arguments = _RECOVER_ROWS[row]
+            lost = hosts[survivors:]
+            # `recover --yes` does not accept that writes may be lost, so the bare command is confirmed at its prompt.
+            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed="prod\n")
+        if row == "restore-file":
+            return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
+        if not self._has_backup:
+            self._with_balsadm((), "backup", "run", target)
+        return self._restore_by_hand, self._with_balsadm(hosts, "restore", "latest", target, "--yes")
+
+    def _by_hand(self, lost: Sequence[SystemdHost], *arguments: str) -> Cost:
+        self._clean()
+        return self._time(["sh", str(ROOT / "bench/recovery/by_hand.sh"), *arguments], lost)
+
+    def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str, typed: str = "") -> Cost:
+        self._clean()
+        endpoints = json.dumps([f"http://{host.address}:2379" for host in self._site.hosts])
+        (self._work / "clusters.toml").write_text(f'default = "prod"\n[clusters.prod]\nendpoints = {endpoints}\n')
+        # It records the members, as any earlier command would have.
+        subprocess.run([*self._balsadm, "status"], env=self._environment(), capture_output=True)
+        return self._time([*self._balsadm, *arguments], lost, typed)
+
+    def _clean(self) -> None:
+        self._site.remove_leftovers()
+        shutil.rmtree(self._work, ignore_errors=True)
+        self._work.mkdir()
+
+    def _environment(self) -> dict[str, str]:
+        kept = {name: value for name, value in os.environ.items() if name in ("PATH", "PYTHONPATH")}
+        return kept | {
+            "HOME": str(self._work),
+            "BALSAD_CONFIG": str(self._work / "clusters.toml"),
+            "BALSAD_STATE_DIR": str(self._work / "state"),
+            "ADDRESSES": " ".join(host.address for host in self._site.hosts),
+            "INITIAL_CLUSTER": self._site.initial_cluster,
+            "DATA_DIR": DATA_DIR,
+        }
+
+    def _time(self, command: Sequence[str], lost: Sequence[SystemdHost], typed: str = "") -> Cost:
+        if len(lost) == 1:
+            time.sleep(_CONNECTED_S)
+        self._site.erase(lost)
+        if 0 < len(lost) < len(self._site.hosts):
+            time.sleep(_NOTICED_S)
+        # A read that waits at a survivor would delay its stop, so the lost members are asked first.
+        affected = self._site.hosts[::-1] if len(lost) > 1 else lost
+        has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
+        log = self._site.directory.parent / "commands.log"
+        return measure_command(command, self._work, self._environment(), log, has_service, typed)
+
+
+def _run_size(options: argparse.Namespace) -> None:
+    """Inside the sandbox. Raises LoadError."""
+    (gib,), directory, etcd = options.gib, Path(options.inside), Path(newest("etcd") or "").parent
+    os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
+    snapshot = directory / "snapshot.db"
+    with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
+        if options.copies:
+            measure_copies(site, shlex.split(options.balsadm), gib)
+            return
+        write_snapshot(snapshot, int(gib * 2**30))
+        for _ in range(options.runs):
+            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
+            for row in (row for row in ROWS if row in (options.row or ROWS)):
+                print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
+
+
+def _run_in_pods(options: argparse.Namespace) -> None:
+    """On the Kubernetes node. Raises LoadError."""
+    (gib,), build = options.gib, f"{options.build}{recovery_pods.IN_PODS}"
+    with recovery_pods.open_benchmark(Path(options.inside), shlex.split(options.balsadm), gib) as benchmark:
+        for row in (row for row in recovery_pods.ROWS if row in (options.row or ROWS)):
+            print_result(row, gib, build, benchmark.release, *benchmark.measure(row))
+
+
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
+    parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.4 and 4)")
+    parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
+    parser.add_argument("--copies", action="store_true", help="instead, the check and the comparison of old copies")
+    parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
+    parser.add_argument("--runs", type=int, default=1, help="of each row on systemd hosts (default: 1)")
+    parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
+    parser.add_argument("--balsadm", help="the command of an installed balsadm, in place of the checkout's")
+    parser.add_argument("--directory", help="needs ten times the database size (default: the temporary directory)")
+    parser.add_argument("--log", help="a file for the output of the measured commands")
+    parser.add_argument("--inside", help=argparse.SUPPRESS)
+    options = parser.parse_args(arguments)
+    if options.runs < 1 or (options.runs > 1 and (options.pods or options.copies)):
+        parser.error("--runs must be at least 1, and cannot be combined with --pods or --copies")
+    return options
+
+
+def _run(options: argparse.Namespace) -> int:
+    """Each size gets its own sandbox. Raises LoadError."""
+    if reason := sandbox.why_not() or ("" if newest("etcd") else "no etcd is built; run `make etcds`"):
+        raise LoadError(reason)
+    if options.balsadm is None and options.build not in (COMPILED, UNCOMPILED):
+        raise LoadError(f"--build {options.build} needs --balsadm")
+    balsadm = options.balsadm or shlex.join([*contenders.balsad(options.build).program.command[:-2], "-c", _MAIN])
+    for gib in options.gib or ((1.0,) if options.pods else (0.4, 4.0)):
+        with tempfile.TemporaryDirectory(prefix="recovery-", dir=options.directory) as directory:
+            site, log = Path(directory, "site").absolute(), Path(directory, "commands.log")
+            site.mkdir()
+            flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
+            flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
+            flags += ["--copies"] if options.copies else [f"--runs={options.runs}"]
+            with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
+                code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode
+            if options.log and log.exists():
+                with open(options.log, "a") as file:
+                    file.write(log.read_text())
+        if code:
+            return code
+    return 0
+
+
+def main(arguments: Sequence[str]) -> int:
+    options = _parse(arguments)
+    try:
+        if options.inside is None:
+            return _run(options)
+        (_run_in_pods if options.pods else _run_size)(options)
+    except LoadError as error:
+        print(f"bench.recovery: {error}", file=sys.stderr)
+        return 1
+    return 0

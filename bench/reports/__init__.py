@@ -1,0 +1,1 @@
+"""Results relative to etcd, their targets, and the pages that publish them."""
