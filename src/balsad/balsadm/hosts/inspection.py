@@ -206,7 +206,7 @@ class _Inspection:
             return [*by_data_dir, *(server for server in by_address if server.pid)]
         if host.data_dir and self._has_default_peer_url():
             by_address = [server for server in by_address if server.name == host.name]
-        return by_address or self._by_wal() or self._by_name()
+        return by_address or self._by_wal() or self._by_endpoint() or self._by_name()
 
     def _with_processes(self, matches: list[EtcdServer]) -> list[EtcdServer]:
         """Add the process of a unit or pod whose settings were changed after it had started."""
@@ -219,6 +219,13 @@ class _Inspection:
         machine = machine_of(self.configured)
         servers = [server for server in self.survey.servers if server.data_dir and self.member_id]
         return [server for server in servers if member_id_in_wal(machine, server) == self.member_id]
+
+    def _by_endpoint(self) -> list[EtcdServer]:
+        """Match a member that a restore without flags has listed at the default peer URL, once its WAL is lost."""
+        if not self._has_default_peer_url():
+            return []
+        name, endpoints = self.configured.name, self.settings.get("endpoints", "").split(",")
+        return [server for server in self.survey.servers if server.name == name and server.has_address(endpoints)]
 
     def _by_name(self) -> list[EtcdServer]:
         if not self.has_new_address:
