@@ -12,7 +12,7 @@ from typing import Final
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.formats.guard_records import Role
-from balsad.balsadm.backup.protection.findings import load_guards, remedy_for
+from balsad.balsadm.backup.protection.findings import CHECK_TARGET, load_guards, remedy_for
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import quote
@@ -42,6 +42,8 @@ _REMEDIES: Final = {
     _VERIFICATION: "balsadm backup list",
     _RESTORE_TEST: "balsadm backup verify --restore-test",
 }
+_FOR_ONE_TARGET: Final = frozenset({*_REMEDIES.values(), CHECK_TARGET})
+"""The remedies that take --target. With it, `protect` would replace the first target."""
 
 
 class Backups:
@@ -98,7 +100,7 @@ class Backups:
 
     def _about_copy(self, alert: Alert, url: str) -> Alert:
         text = self._context.text("finding.backup-copy-failing", url=url, reason=alert.text)
-        remedy = f"{alert.remedy} --target {quote(url)}" if alert.remedy.startswith("balsadm backup") else alert.remedy
+        remedy = f"{alert.remedy} --target {quote(url)}" if alert.remedy in _FOR_ONE_TARGET else alert.remedy
         return replace(alert, id=COPY_FAILING, text=text, remedy=remedy)
 
     def _alerts(self, now: float) -> list[Alert]:

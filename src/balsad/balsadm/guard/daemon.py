@@ -24,7 +24,7 @@ from typing import Final
 from balsad.balsadm.backup.coordination.runner import load_runner
 from balsad.balsadm.backup.formats.generations import OUTDATED
 from balsad.balsadm.backup.formats.metrics import write_metrics
-from balsad.balsadm.backup.protection.sheet import refresh_sheet
+from balsad.balsadm.backup.protection.sheet import STALE_SHEET, refresh_sheet, stale_sheet
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
@@ -147,6 +147,7 @@ class Guard:
             result = checks.without_missing_backup(result)
         if self._copies.was_backing_up(result.now):
             result = checks.without_missing_copy(result)
+        result = replace(result, found=[alert for alert in result.found if alert.id != STALE_SHEET])
         known = self._notifier.tracker.alerts
         result = self._with_own_alerts(checks.as_one_outage(result, known), known)
         result = with_prefixes(self._context, result, known)
@@ -154,7 +155,6 @@ class Guard:
             if self._actions.ended_count != ended_count:
                 return False  # an action ended during the check, and may have fixed what the check found
             self._notifier.process(result)
-        self._refresh_sheet()
         self._notifier.heartbeat(self._settings.heartbeat)
         self._save(result.now)
         return True
@@ -162,7 +162,7 @@ class Guard:
     def _with_own_alerts(self, result: CheckResult, known: Sequence[Alert]) -> CheckResult:
         """Add what `doctor` cannot know."""
         own = [*self._backups.alerts(result.now), *self._copies.alerts(result.now)]
-        own += [*self._actions.failures, *self._actions.obstacles]
+        own += [*self._actions.failures, *self._actions.obstacles, *self._refresh_sheet()]
         if (error := self._config.error) is not None:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
@@ -184,15 +184,20 @@ class Guard:
         alerts = {alert.key: alert for alert in (*result.found, *own_alerts)}
         return replace(result, found=list(alerts.values()), symptoms=result.symptoms | symptoms)
 
-    def _refresh_sheet(self) -> None:
+    def _refresh_sheet(self) -> list[Alert]:
+        """Rewrite a stale recovery sheet. Returns an alert only if that fails."""
         session = self._context.session
         try:
             if path := refresh_sheet(session):
                 text = self._context.text("guard.sheet-rewritten", path=path)
                 self._log.line(text)
                 self._notifier.announce(Alert(id="recovery-sheet-rewritten", severity="info", text=text))
-        except Problem as problem:  # `doctor` goes on reporting the stale sheet.
+        except Problem as problem:
             self._log.problem(problem)
+            facts = {"path": stale_sheet(session)}
+            text = self._context.text(f"finding.{STALE_SHEET}", **facts)
+            return [Alert(id=STALE_SHEET, text=text, remedy="balsadm protect", facts=facts)]
+        return []
 
     def _save(self, now: float) -> None:
         try:

@@ -21,7 +21,7 @@ from balsad.balsadm.guard.action_log import ActionLog, known_cluster_id, open_ac
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.checks import OUTAGES
 from balsad.balsadm.guard.journal import Entry, Event, LogState, Maintenance
-from balsad.balsadm.guard.messages import action_text, problem_text
+from balsad.balsadm.guard.messages import action_text
 from balsad.balsadm.guard.rules import DEFRAGMENTATION, SPACE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.host_lock import LockedError, Owner
@@ -129,7 +129,9 @@ class Window:
             raise
         except Problem as problem:
             # A broken target must not prevent or delay a repair. No guard acts without it.
-            self._context.output.note("guard.window-failed", reason=problem_text(self._context.text, problem))
+            self._context.output.note(
+                "guard.window-failed", reason=self._context.text.reason(problem.id, problem.facts)
+            )
             self._log, self._is_skipped = None, True
 
     def _open_log(self) -> ActionLog | None:

@@ -171,7 +171,7 @@ def _best_refusal(output: Output, candidates: Sequence[_Candidate], problems: di
         if problem.id == "no-such-backup" and candidates[0].request.backup:
             _mention_other_points(output, url)
         elif problem is not best:
-            output.note("restore.target-refused", url=url, reason=output.text.reason(problem.id, problem.facts))
+            output.note_once("restore.target-refused", url=url, reason=output.text.reason(problem.id, problem.facts))
     for own in candidates:
         if own.is_outdated and own.target.history.timelines:
             _mention_other_points(output, own.target.url)
@@ -187,7 +187,7 @@ def _best_refusal(output: Output, candidates: Sequence[_Candidate], problems: di
 
 def _mention_other_points(output: Output, url: str) -> None:
     command = output.advice(command_line("balsadm", "backup", "list", "--target", url))
-    output.note("restore.target-older", url=url, command=command)
+    output.note_once("restore.target-older", url=url, command=command)
 
 
 def _offered_revision(problem: Problem) -> int:
@@ -227,7 +227,7 @@ def _report_unknown_ends(output: Output, targets: Targets) -> None:
             problems[target.url] = outcome
     for url, problem in problems.items():
         reason = output.text.reason(problem.id, problem.facts)
-        output.note("finding.target-not-considered", url=url, reason=reason)
+        output.note_once("finding.target-not-considered", url=url, reason=reason)
         with output.muted_text():  # Standard output may be a key's value.
             output.find("target-not-considered", url=url, cause=problem.id, reason=reason)
 
@@ -238,10 +238,10 @@ def report_target(settings: BackupSettings, output: Output, used: TargetHistory,
     if settings.for_copy() is None:
         return
     if used.url == first:
-        output.note("restore.target-first", url=first)
+        output.note_once("restore.target-first", url=first)
     elif (problem := problems.get(first)) is None:
-        output.note("restore.target-newer", url=used.url, first=first)
+        output.note_once("restore.target-newer", url=used.url, first=first)
     else:
-        output.note(
+        output.note_once(
             "restore.target-instead", url=used.url, first=first, reason=output.text.reason(problem.id, problem.facts)
         )

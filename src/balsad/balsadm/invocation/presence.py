@@ -31,6 +31,7 @@ class Presence:
         self._published: GuardRecord | None = None
         self._state: object = None
         self._due_s = self._members_due_s = 0.0
+        self._ids: dict[str, str] = {}
         self._writers: dict[str, tuple[RecordWriter, GenerationReader]] = {}
 
     def update(self, role: Role, error: Problem | None, displaced: int) -> None:
@@ -63,6 +64,8 @@ class Presence:
                 return
             target = context.backups.target(patient=False)
             record = replace(self._record(context, target), role=role, displaced=displaced)
+            # The ID depends on the host's name, which can change while the guard runs.
+            record = replace(record, id=self._ids.setdefault(target.url, record.id))
             if role is Role.REMOVED:
                 remove_guard(target, cluster, record, record.time)
                 return

@@ -94,7 +94,7 @@ def read_guards(target: Target, cluster: str, items: Iterable[Item]) -> list[Gua
     for guard, item in newest.items():
         record = _read(target, [item]) or _read(target, first_page(target, _prefix(cluster, guard))[:2])
         if record is not None and record.role != Role.REMOVED:
-            records.append(record)
+            records.append(replace(record, id=guard))  # A guard keeps its directory if its host is renamed.
     return sorted(records, key=lambda record: (record.host, record.id))
 
 
@@ -107,6 +107,7 @@ def _read(target: Target, items: Iterable[Item]) -> GuardRecord | None:
 
 def without_succeeded(guards: Sequence[GuardRecord], now: float) -> list[GuardRecord]:
     """Leave out those in whose place a new guard has appeared: on a reinstalled host, or as a pod with another name."""
+    guards = [old for old in guards if not any(_is_renamed(old, new) for new in guards)]
     gone = [old for old in guards if any(new.host == old.host and new.installed > old.time for new in guards)]
     successors = sorted(guard.installed for guard in guards if guard.is_running(now))
     for guard in sorted(guards, key=lambda guard: (guard not in gone, -guard.time)):
@@ -114,6 +115,12 @@ def without_succeeded(guards: Sequence[GuardRecord], now: float) -> list[GuardRe
             successors.pop()
             gone.append(guard)
     return [guard for guard in guards if guard not in gone]
+
+
+def _is_renamed(old: GuardRecord, new: GuardRecord) -> bool:
+    """Whether a guard has restarted with its state directory, but under the ID of its host's new name."""
+    has_same_directory = bool(old.installed) and old.installed == new.installed
+    return has_same_directory and old.time < new.time and (old.role == Role.STOPPED or old.host == new.host)
 
 
 class RecordWriter:

@@ -16,6 +16,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.times import format_local_time
 
 PROTECT: Final = "balsadm protect"
+CHECK_TARGET: Final = "balsadm backup check"
 _DISPLACED_MAX: Final = 2
 _REMEDIES: Final = {
     **dict.fromkeys((OUTDATED, "encryption-dropped", "target-emptied"), PROTECT),
@@ -30,7 +31,7 @@ def remedy_for(problem_id: str, user: str) -> str:
     """The command for an error that keeps an archiver from storing changes."""
     if problem_id == "wrong-password":
         return f"{PROTECT} --user {quote(user or 'root')}"
-    return _REMEDIES.get(problem_id, "balsadm backup check")
+    return _REMEDIES.get(problem_id, CHECK_TARGET)
 
 
 def load_guards(settings: BackupSettings) -> list[GuardRecord]:
@@ -73,6 +74,6 @@ def guard_findings(guards: Sequence[GuardRecord], user: str, now: float) -> Iter
         )
     if (count := sum(guard.displaced for guard in running)) > _DISPLACED_MAX:
         hosts = ", ".join(guard.host for guard in running)
-        yield Finding(id="guards-take-turns", remedy="balsadm backup check", facts={"count": count, "hosts": hosts})
+        yield Finding(id="guards-take-turns", remedy=CHECK_TARGET, facts={"count": count, "hosts": hosts})
     if running and not any(guard.can_test_restores for guard in running):
         yield Finding(id="no-restore-tests", severity="info", remedy=f"{PROTECT} --identity FILE")

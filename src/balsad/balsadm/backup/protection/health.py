@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import math
 import os
+import socket
 import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Final
 
 from balsad.balsadm.backup.catalog.archive import Archive, Backup
@@ -26,7 +28,7 @@ from balsad.balsadm.backup.formats.guard_records import GuardRecord, read_guards
 from balsad.balsadm.backup.formats.timeline import DIVERGED
 from balsad.balsadm.backup.members.member import compare_events
 from balsad.balsadm.backup.protection.findings import PROTECT, guard_findings, policy_findings
-from balsad.balsadm.backup.protection.sheet import stale_sheet
+from balsad.balsadm.backup.protection.sheet import STALE_SHEET, stale_sheet
 from balsad.balsadm.backup.restore_points.by_revision import furthest
 from balsad.balsadm.backup.restore_points.outcomes import (
     EmptiedClusterError,
@@ -264,7 +266,11 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
         if not settings.is_copy or own.id == "guard-failing"
     ]
     if not settings.is_copy and (path := stale_sheet(session)):
-        findings.append(Finding(id="recovery-sheet-stale", remedy=PROTECT, facts={"path": path}))
+        # This host's guard rewrites it with its next check, and sends an alert if it cannot.
+        is_pending = any(guard.host == socket.gethostname() and guard.is_running(now) for guard in guards)
+        findings.append(
+            Finding(id=STALE_SHEET, severity="info" if is_pending else "warning", remedy=PROTECT, facts={"path": path})
+        )
     # A running archiver knows why it is behind. Without one, `protect` starts one.
     remedy = "balsadm guard status" if any(guard.is_running(now) for guard in guards) else PROTECT
     own = [replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings]
@@ -362,7 +368,9 @@ def assess(
     except Refusal as error:
         latest_revision, refusal = 0, error
     summaries = tuple(summarize(readable, stored) for stored in readable.timelines)
-    unexpected = {own.label for own in history.timelines if own.timeline.has_diverged and not own.timeline.is_restored}
+    # A restore by balsadm is no news, and has dealt with the breaks before it.
+    since_restore = takewhile(lambda own: not own.timeline.is_restored, reversed(history.timelines))
+    unexpected = {own.label for own in since_restore if own.timeline.has_diverged}
     diverged = [new for new in summaries if new.label in unexpected and now - new.started_ms / 1000 < NEW_TIMELINE_S]
     point = furthest(current)
     stored_revision, stored_ms = current.timeline.start_revision, current.timeline.started_ms
@@ -454,6 +462,18 @@ def _is_continued_elsewhere(history: ClusterHistory, revision: int) -> bool:
     )
 
 
+def _revision_before_loss(history: ClusterHistory, revision: int, now: float) -> int:
+    """The last revision of the data that the cluster lacks. An emptied cluster is backed up too, which hides it."""
+    current = history.timelines[-1]
+    emptied = takewhile(lambda timeline: timeline.is_emptied, (own.timeline for own in reversed(history.timelines)))
+    has_lost_again = revision < _settled_revision(current, now)
+    revisions = [current.reached]
+    for timeline in emptied:
+        if now - timeline.started_ms / 1000 < NEW_TIMELINE_S or not has_lost_again:
+            revisions.append(timeline.parent_revision)
+    return max(revisions)
+
+
 def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iterator[Finding]:
     def finding(finding_id: str, severity: str, remedy: str, **facts: object) -> Finding:
         return Finding(id=finding_id, about=health.cluster, severity=severity, remedy=remedy, facts=facts)
@@ -468,9 +488,7 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         fields = {"state": "elsewhere", "addresses": ", ".join(current.timeline.addresses), "saved": current.reached}
         yield finding("data-lost", "error", "balsadm protect", revision=health.revision, **fields)
     elif health.is_cluster_behind:
-        saved = current.reached
-        if current.timeline.is_emptied and health.revision >= saved and len(history.timelines) > 1:
-            saved = current.timeline.parent_revision
+        saved = _revision_before_loss(history, health.revision, now)
         yield finding("data-lost", "error", "balsadm recover", revision=health.revision, saved=saved)
     refusal = health.latest_refusal
     if health.other_key_backup:
@@ -489,15 +507,15 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
             "latest-not-restorable", severity, f"balsadm backup {remedy}", cause=refusal.id, last=current.reached
         )
     for name in health.failed_verifications[:1]:
-        failed = finding("backup-verification-failed", "error", f"balsadm backup show {name}", name=name)
-        yield replace(failed, otherwise="balsadm backup run")
+        failed = finding("backup-verification-failed", "error", "balsadm backup run", name=name)
+        yield replace(failed, otherwise=f"balsadm backup show {name}")
     yield from damage_findings(history)
     if health.is_lagging:
         since = format_local_time(health.stored_ms / 1000)
         yield finding("changes-behind", "warning", PROTECT, count=health.lag_revisions, since=since)
     if (new := health.new_timeline) is not None:
         fields = {"timeline": new.label, "cause": new.reason, "time": format_local_time(new.started_ms / 1000)}
-        yield finding("timeline-started", "info", "balsadm backup list", **fields)
+        yield finding("timeline-started", "info", "", **fields)
 
 
 def damage_findings(history: ClusterHistory) -> Iterator[Finding]:

@@ -21,6 +21,7 @@ from balsad.balsadm.config.file_changes import FileChange
 from balsad.balsadm.config.target_kinds import DIRECTORY, INSTANCE, Value, kind_of_store
 from balsad.balsadm.texts import Texts
 
+STALE_SHEET: Final = "recovery-sheet-stale"
 _MEMBER: Final = re.compile(r"^    (\S*=\w+://\S+)$", re.MULTILINE)
 """Such as `    etcd01=https://10.0.0.31:2380`."""
 _REHEARSAL_DIR: Final = "/var/tmp/balsad-rehearsal"

@@ -44,6 +44,7 @@ def run(context: Context) -> None:
         report = replace(report, findings=with_way_out_first(report.findings, situation))
     unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
     not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
+    not_checked += {"control-plane-unchecked"}.intersection(own.id for own in report.findings) - set(not_checked)
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
     output.result["members"] = names = [member.name for member in report.facts.members]
     if names and connection.detected is not None:
@@ -62,7 +63,7 @@ def run(context: Context) -> None:
         note_possible_losses(output, report.facts.copies)
     if report.failure is not None:
         report_failure(output, report, report.findings)
-    elif any(finding.id != "flags-ignored" for finding in report.findings):  # packaged units have such defaults
+    elif any(own.severity != "info" for finding in report.findings for own in (finding, *finding.symptoms)):
         output.code = FAILED
     elif not_checked:
         passed = len(ids or CHECKS) - len(not_checked)

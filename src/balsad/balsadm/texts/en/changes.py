@@ -82,7 +82,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.changes-behind": "{about}: no changes have been stored since {since}. Missing revisions: {count}.",
     "finding.changes-gap": "The change segments with revisions {first} to {last} are missing.",
     "finding.changes-differ": "{before} and the changes after it (revisions {first} to {last}) do not reproduce {name}. Restore one of the full backups, not a revision between them.",
-    "finding.timeline-started": "{about}: timeline {timeline} started at {time}, because the cluster was restored, replaced or lost its data. `restore latest` no longer refers to the earlier timelines.",
+    "finding.timeline-started": "{about} was restored, replaced or emptied, so its backups since {time} are in the new timeline {timeline}. `restore latest` no longer refers to the earlier ones. This notice ends after a day.",
     "finding.latest-not-restorable": "{about}: `restore latest` would be refused; the current timeline reached revision {last}. For the reason, run `balsadm backup verify`.",
     "problem.segment-broken": "The change segment {part} in {url} is damaged: {reason}. The last revision before it is {last}.",
     "problem.segment-gone": "The change segment {part} disappeared from {url} while it was needed. Try again.",

@@ -162,6 +162,6 @@ TEXTS: Final[dict[str, str]] = {
     "guard.entry-pause": "Automatic repairs paused until {time}",
     "guard.entry-resume": "Automatic repairs resumed",
     "guard.window": "maintenance window ({operation}) until {time}",
-    "guard.window-failed": "Warning: the guards could not be informed of this operation, and may alert about its restarts. {reason}",
+    "guard.window-failed": "Warning: the guards may alert about this operation, because it could not be announced in the backup target: {reason}",
     "problem.guard-busy": "Another operation is in progress on {host}: {activity}. Wait until it has finished. If it is no longer running, its lock expires within a minute.",
 }

@@ -82,7 +82,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.changes-behind": "{about}：自 {since} 起没有存储任何变更。缺少的修订版本：{count} 个。",
     "finding.changes-gap": "包含修订版本 {first} 至 {last} 的变更段缺失。",
     "finding.changes-differ": "{before} 加上其后的变更（修订版本 {first} 至 {last}）无法重现 {name}。请恢复其中一个全量备份，不要恢复到它们之间的修订版本。",
-    "finding.timeline-started": "{about}：时间线 {timeline} 开始于 {time}，原因是集群被恢复、替换或丢失了数据。`restore latest` 不再指向更早的时间线。",
+    "finding.timeline-started": "{about} 曾被恢复、替换或清空，因此 {time} 之后的备份位于新的时间线 {timeline}。`restore latest` 不再指向更早的时间线。此提示将在一天后消失。",
     "finding.latest-not-restorable": "{about}：`restore latest` 将被拒绝；当前时间线已到达修订版本 {last}。运行 `balsadm backup verify` 可查看原因。",
     "problem.segment-broken": "{url} 中的变更段 {part} 已损坏：{reason}。它之前的最后一个修订版本是 {last}。",
     "problem.segment-gone": "读取时，变更段 {part} 已从 {url} 中消失。请重试。",

@@ -162,6 +162,6 @@ TEXTS: Final[dict[str, str]] = {
     "guard.entry-pause": "自动修复暂停至 {time}",
     "guard.entry-resume": "自动修复已恢复",
     "guard.window": "维护窗口（{operation}），至 {time}",
-    "guard.window-failed": "警告：无法把此操作告知 guard，它们可能会对重启发出告警。{reason}",
+    "guard.window-failed": "警告：无法在备份目标中登记此操作，guard 可能会因此发出告警：{reason}",
     "problem.guard-busy": "{host} 上正在执行另一个操作：{activity}。请等待它结束。如果它已不再运行，锁会在一分钟内过期。",
 }
