@@ -147,7 +147,8 @@ def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings
             return facts
         cause = failure.id
         reason = without_advice(text.finding(failure.id, failure.about, failure.facts))
-        remedy = command_line("balsadm", "backup", "run", "--target", url)
+        action = ("verify", "--all") if cause == "backup-damaged" else ("run",)
+        remedy = command_line("balsadm", "backup", *action, "--target", url)
 
     if cause in _FIXED_BY_PROTECT:
         remedy = "balsadm protect"

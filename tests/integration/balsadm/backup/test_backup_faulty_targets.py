@@ -272,6 +272,36 @@ def test_retention_keeps_the_backup_that_follows_unknown_damage(site: Site, patt
 
 
 @pytest.mark.long
+def test_deleting_damaged_files_ends_their_findings_but_another_loss_is_reported(site: Site) -> None:
+    for value in ("first", "second", "third"):
+        site.archive(value, site.first)
+    second = site.back_up(site.first)
+    *_, intact, last = sorted(site.first.glob(SEGMENT))
+    damaged = [flip(site.first, PART), flip(second, "manifest.json"), flip(last.parent, last.name)]
+    assert run("backup", "verify", "--all").code == 1
+    for path in damaged:
+        path.unlink()
+    site.back_up(site.first)
+    assert run("backup", "prune").code == 0
+
+    for command in (("backup", "verify", "--all"), ("backup", "verify"), ("doctor", "backup-damaged")):
+        assert finding_ids(run(*command)) == []
+    intact.unlink()
+    assert finding_ids(run("backup", "verify", "--all")) == ["changes-gap"]
+
+
+@pytest.mark.long
+def test_a_notice_does_not_fail_doctor(site: Site) -> None:
+    config = site.path / "clusters.toml"
+    with Member() as replacement:
+        config.write_text(config.read_text().replace(site.etcd.endpoint, replacement.endpoint))
+        site.back_up(site.first)
+        result = run("doctor", "timeline-started")
+
+    assert (result.code, finding_ids(result)) == (0, ["timeline-started"])
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("kind", PLACES)
 def test_each_kind_of_target_stores_a_record_of_damage(kind: str, tmp_path: Path) -> None:
     with PLACES[kind](tmp_path) as (url, settings):

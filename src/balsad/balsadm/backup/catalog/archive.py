@@ -18,6 +18,7 @@ from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.damage import DamageRecords
 from balsad.balsadm.backup.formats.manifest import AlteredManifestError, ForeignManifestError, Manifest, part_name
 from balsad.balsadm.backup.formats.packing import AGE, UnreadableError, unpack
+from balsad.balsadm.backup.formats.segment import FOLDER
 from balsad.balsadm.backup.formats.snapshot_digest import SnapshotDigest
 from balsad.balsadm.backup.targets import BACKUP_NAME, Item, Target
 from balsad.balsadm.base.ahead import in_order
@@ -300,9 +301,16 @@ class Archive:
         return count
 
     def _discard_stale_damage(self, items: Iterable[Item]) -> None:
-        """Remove the records of files that have expired."""
-        if not self.skipped:
-            for file in self.damage.files - {item.name for item in items}:
+        """Remove the records of files that have expired. Those that explain a missing part or a gap stay."""
+        if self.skipped:
+            return
+        names = {item.name for item in items}
+        for file in self.damage.files - names:
+            directory = file.rpartition("/")[0]
+            siblings = [name for name in names if name.rpartition("/")[0] == directory]
+            is_in_backup = BACKUP_NAME.fullmatch(directory) and siblings
+            is_in_chain = file.startswith(FOLDER) and any(name < file for name in siblings)
+            if not (is_in_backup or is_in_chain):
                 self.damage.discard(file)
 
 

@@ -2,8 +2,8 @@
 
     damage/FILE    an empty file; FILE is the damaged file's name, with `=` for each `/`
 
-If the target refuses the record, it goes into this machine's state directory. A record counts while its file exists,
-and is removed when that file is read intact.
+If the target refuses the record, it goes into this machine's state directory. A record is removed when its file is
+read intact, or has expired. A missing file with a record was given up by the operator, and is no new damage.
 """
 
 from __future__ import annotations

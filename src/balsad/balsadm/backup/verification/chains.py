@@ -25,7 +25,7 @@ from balsad.balsadm.backup.catalog.segment_store import (
     SegmentGoneError,
     SegmentKeyError,
 )
-from balsad.balsadm.backup.formats.segment import Segment
+from balsad.balsadm.backup.formats.segment import FOLDER, Segment, parse_name
 from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.backup.verification.restore import OtherHistoryError, build
 from balsad.balsadm.backup.verification.verify import verified_hash
@@ -74,7 +74,7 @@ def verify_chain(
     revision = backup.manifest.revision
     verdict = ChainVerdict(before.name, before.revision + 1, revision)
     verdict.failures += [
-        failure for failure in missing_segments(stored) if before.revision < failure[1]["first"] <= revision
+        failure for failure in missing_segments(archive, stored) if before.revision < failure[1]["first"] <= revision
     ]
     for attempts_left in (2, 1, 0):
         chain = extend(replace(before, limit=NO_LIMIT), store.segments(), revision)
@@ -118,12 +118,14 @@ def _compare(
         verdict.failures.append(("changes-differ", fields))
 
 
-def missing_segments(stored: StoredTimeline) -> Failures:
-    """The gaps between a timeline's oldest segment and its high-water mark."""
+def missing_segments(archive: Archive, stored: StoredTimeline) -> Failures:
+    """The gaps between a timeline's oldest segment and its high-water mark, except for deleted damaged ones."""
     segments = stored.listed_segments
     if not segments:
         return []
-    missing = gaps(segments, segments[0].first, stored.segments_end)
+    directory = f"{FOLDER}{stored.timeline.directory}/"
+    damaged = (parse_name(file.removeprefix(directory), 0) for file in archive.damage.files)
+    missing = gaps([*segments, *filter(None, damaged)], segments[0].first, stored.segments_end)
     return [("changes-gap", {"first": gap.first, "last": gap.last}) for gap in missing]
 
 

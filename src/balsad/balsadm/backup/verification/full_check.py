@@ -33,7 +33,7 @@ def check_history(
             damaged, encrypted = check_segments(archive, stored, identities, progress)
         except SegmentEncryptedError:
             damaged, encrypted = [], list(stored.segments)
-        failures += damaged + missing_segments(stored)
+        failures += damaged + missing_segments(archive, stored)
         unread += encrypted
     failures += [("file-damaged", {"file": file, "url": history.url}) for file in _damaged_metadata(archive, history)]
     return failures, unread
@@ -53,6 +53,8 @@ def _check_backup(
     except Problem as problem:
         if problem.id not in DAMAGED_BACKUP:
             raise
+        if problem.id == "part-missing" and problem.facts["part"] in archive.damage.files:
+            return []  # The operator has deleted a damaged file.
         has_expired = archive.target.get(f"{backup.name}/{FILE_NAME}") is None
         return [] if has_expired else [(problem.id, problem.facts)]
     return []
@@ -61,10 +63,11 @@ def _check_backup(
 def _damaged_metadata(archive: Archive, history: ClusterHistory) -> list[str]:
     """Manifests and timeline records were read with the catalog. The other small files are read here."""
     damaged = {file for file in history.damaged_files if file.endswith(FILE_NAME) or file.startswith("timelines/")}
-    # A backup that the operator has deleted as a whole is no damage.
+    # A backup that the operator has deleted as a whole is no damage, nor is a damaged manifest that is gone.
     directories = {item.name.partition("/")[0] for item in archive.items}
     for stored in history.timelines:
-        damaged |= {f"{entry.name}/{FILE_NAME}" for entry in stored.lost_backups if entry.name in directories}
+        lost = {f"{entry.name}/{FILE_NAME}" for entry in stored.lost_backups if entry.name in directories}
+        damaged |= lost - archive.damage.files
     for file, parse in _small_files(archive, history):
         if _is_intact(archive, file, parse):
             archive.damage.discard(file)

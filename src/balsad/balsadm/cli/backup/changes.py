@@ -128,7 +128,7 @@ def verify_segments(context: Context, archive: Archive, stored: StoredTimeline) 
         return
     with context.output.progress("restore.progress", sum(segment.size for segment in segments)) as meter:
         failures, unread = check_segments(archive, stored, context.backups.identities(), meter.advance)
-    failures += missing_segments(stored)
+    failures += missing_segments(archive, stored)
     if unread:
         context.output.find("segments-other-key", count=len(unread), first=unread[0].first, last=unread[-1].last)
     context.output.result["changes"] = len(segments)

@@ -59,7 +59,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.backup-same-disk": "The backups are stored on this machine, in {path}, and would be lost with it. Choose another target:",
     "finding.backup-old": "No verified backup is younger than {age}.",
     "finding.empty-target-accepted": "{url} had backups and is now empty. It counts as a new target from now on. If its disk is not mounted, mount it now: backups would go to the disk below.",
-    "finding.backup-damaged": "{url} has damaged files ({count}), such as {file}. This is reported until they expire, or until you replace or delete them.",
+    "finding.backup-damaged": "{url} has {count} damaged {count:file:|files, such as} {file}. Put a good copy back, or delete what is damaged. Then run:",
     "finding.member-outvoted": "{about} is corrupt: its data differs from that of the majority of the members.",
     "finding.file-damaged": "{file} in {url} is damaged or missing.",
     "finding.manifest-altered": "The manifest of {about} is damaged: this backup cannot be used.",

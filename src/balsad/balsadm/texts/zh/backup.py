@@ -59,7 +59,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.backup-same-disk": "备份存放在本机的 {path}，本机故障时会一并丢失。请选择其他目标：",
     "finding.backup-old": "{age} 内没有已验证的备份。",
     "finding.empty-target-accepted": "{url} 之前有备份，现在为空，此后将被视为新的备份目标。如果其磁盘未挂载，请立即挂载，否则备份会写入挂载点所在的磁盘。",
-    "finding.backup-damaged": "{url} 中有 {count} 个文件已损坏，例如 {file}。在这些文件过期、被替换或被删除之前，会一直报告此问题。",
+    "finding.backup-damaged": "{url} 中有 {count} 个文件已损坏，例如 {file}。请放回完好的副本，或删除损坏的文件，然后运行：",
     "finding.member-outvoted": "{about} 的数据已损坏：与多数派成员的数据不一致。",
     "finding.file-damaged": "{url} 中的 {file} 已损坏或丢失。",
     "finding.manifest-altered": "{about} 的清单已损坏：此备份无法使用。",
