@@ -39,6 +39,8 @@ class Habits:
     loses: str = ""
     """Objects whose name matches are taken and not kept."""
     objects: dict[str, bytes] = field(default_factory=dict)
+    archived: set[str] = field(default_factory=set)
+    """Objects in Glacier."""
     hosts: set[str] = field(default_factory=set)
 
 
@@ -134,6 +136,9 @@ class _Handler(BaseHTTPRequestHandler):
         name, asked = self._name(), parse_qs(urlsplit(self.path).query)
         if "list-type" in asked:
             self._list(asked.get("prefix", [""])[0])
+            return
+        if name in self.store.archived:
+            self._refuse(403, "InvalidObjectState", "The operation is not valid for the object's storage class")
             return
         data = self.store.objects.get(name)
         if data is None:

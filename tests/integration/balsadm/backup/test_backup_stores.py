@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.backup.catalog.archive import Archive
+from balsad.balsadm.backup.coordination.claims import probe_target
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets import open_target
 from balsad.balsadm.backup.targets.objects import s3_options
@@ -67,6 +68,22 @@ def test_missing_delete_permission_is_reported_and_backups_continue(etcd: Member
 
     assert (outcome.failures, outcome.removed, outcome.kept, states) == ([], [], 2, ["proven", "proven"])
     assert outcome.not_removed is not None and "Access Denied" in str(outcome.not_removed.facts["reason"])
+
+
+@pytest.mark.long
+def test_archived_backups_expire_and_a_read_of_one_names_the_cause(etcd: Member, tmp_path: Path) -> None:
+    clock, habits = Clock(), Habits(is_versioned=True)
+    with object_store(habits) as (url, settings):
+        archive = Archive(open_target(url, settings, {}))
+        for _ in range(3):
+            habits.archived = {name for name in habits.objects if "/part-" in name}
+            outcome = back_up([etcd.endpoint], archive.target, tmp_path / "spool", clock, keep=Keep(hourly=2))
+            clock.forward(hours=1)
+
+        assert (len(outcome.removed), outcome.unreadable) == (1, {})
+        with pytest.raises(Problem, match="target-archived"):
+            archive.read(archive.backups()[-1], (), None)
+        assert probe_target(archive.target, clock()).is_versioned
 
 
 def test_a_backup_fails_if_the_store_drops_its_manifest(etcd: Member, tmp_path: Path) -> None:

@@ -33,6 +33,8 @@ def check_new_target(output: Output, archive: Archive, spool: Spool) -> None:
 def report_capabilities(output: Output, url: str, capabilities: Capabilities) -> None:
     if error := capabilities.delete_error:
         output.find("not-removed", severity="info", url=url, reason=output.text.reason(error.id, error.facts))
+    if capabilities.is_versioned:
+        output.find("target-versioned", severity="info", url=url)
     if not capabilities.is_exclusive:
         output.find("not-exclusive", severity="info", url=url)
 

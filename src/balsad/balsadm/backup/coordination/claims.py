@@ -29,7 +29,7 @@ from typing import Final
 from balsad.balsadm.backup.catalog.archive import CLAIMS
 from balsad.balsadm.backup.formats import manifest as manifests
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
-from balsad.balsadm.backup.targets import Target, put_exclusive
+from balsad.balsadm.backup.targets import Target, is_versioned, put_exclusive
 from balsad.balsadm.base.problem import Problem
 
 TAKE_OVER_S: Final = 600
@@ -218,6 +218,8 @@ class Capabilities:
     """Whether it supports conditional writes."""
     delete_error: Problem | None
     """Why a delete failed."""
+    is_versioned: bool = False
+    """Whether it keeps deleted files as old versions."""
 
 
 def probe_target(target: Target, now: datetime) -> Capabilities:
@@ -234,4 +236,6 @@ def probe_target(target: Target, now: datetime) -> Capabilities:
         target.delete([name])
     except Problem as problem:
         return Capabilities(is_exclusive, problem)
-    return Capabilities(is_exclusive, None if target.get(name) is None else Problem("delete-ignored", file=name))
+    return Capabilities(
+        is_exclusive, None if target.get(name) is None else Problem("delete-ignored", file=name), is_versioned(target)
+    )

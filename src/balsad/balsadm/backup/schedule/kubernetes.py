@@ -105,7 +105,13 @@ class Manifests:
     def secret(self) -> str:
         """The YAML of the Secret alone."""
         if missing := [name for name in self._secret_variables if name not in self._job.requirements.secrets]:
-            raise Problem("no-credentials", code=USAGE, url=self._job.target_url, names=", ".join(missing))
+            raise Problem(
+                "no-credentials",
+                code=USAGE,
+                url=self._job.target_url,
+                names=", ".join(missing),
+                variables=",".join(missing),
+            )
         return to_yaml(self._secret_object())
 
     def warnings(self) -> list[Note]:

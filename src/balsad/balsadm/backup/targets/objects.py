@@ -160,7 +160,10 @@ def _s3_keys(url: str, settings: Mapping[str, Any], environ: Mapping[str, str]) 
         names = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN")
         key, secret, token = (environ.get(name) for name in names)
     if not key or not secret:
-        raise Problem("no-credentials", code=USAGE, url=url, names="access-key-id, AWS_ACCESS_KEY_ID")
+        variables = "AWS_ACCESS_KEY_ID,AWS_SECRET_ACCESS_KEY,AWS_REGION,AWS_ENDPOINT_URL"
+        raise Problem(
+            "no-credentials", code=USAGE, url=url, names="access-key-id, AWS_ACCESS_KEY_ID", variables=variables
+        )
     return {"access_key_id": key, "secret_access_key": secret, "token": token or None, "expires_at": None}
 
 
@@ -190,7 +193,7 @@ def gcs_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, str
     path = settings.get("service-account") or environ.get("GOOGLE_APPLICATION_CREDENTIALS")
     if not path:
         names = "service-account, GOOGLE_APPLICATION_CREDENTIALS"
-        raise Problem("no-credentials", code=USAGE, url=url, names=names)
+        raise Problem("no-credentials", code=USAGE, url=url, names=names, variables="GOOGLE_APPLICATION_CREDENTIALS")
     return options | {"service_account_key": read_text(path)}
 
 
@@ -206,7 +209,8 @@ def azure_options(url: str, settings: Mapping[str, Any], environ: Mapping[str, s
     key = read_text(path).strip() if path else environ.get("AZURE_STORAGE_ACCOUNT_KEY")
     if not account or not key:
         names = "account, account-key-file, AZURE_STORAGE_ACCOUNT_KEY"
-        raise Problem("no-credentials", code=USAGE, url=url, names=names)
+        variables = "AZURE_STORAGE_ACCOUNT_NAME,AZURE_STORAGE_ACCOUNT_KEY"
+        raise Problem("no-credentials", code=USAGE, url=url, names=names, variables=variables)
     return options | {"account_key": key}
 
 
@@ -367,6 +371,8 @@ class ObjectTarget:
         message = _summary(error)
         if _WANTS_VIRTUAL_HOST.search(text):
             return Problem("target-addressing", code=USAGE, url=self.url, reason=message)
+        if "InvalidObjectState" in text or "BlobArchived" in text:
+            return Problem("target-archived", url=self.url)
         if (status and status[1] in ("401", "403")) or "AccessDenied" in text:
             return Problem("target-not-permitted", code=USAGE, url=self.url, reason=message)
         if (status and status[1] == "404") or "NoSuchBucket" in text:

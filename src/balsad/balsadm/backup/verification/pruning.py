@@ -54,10 +54,11 @@ def remove_expired_backups(
     return removed, unreadable
 
 
-def _replacements(stored: StoredTimeline, expired: Collection[str]) -> dict[str, set[Segment]]:
-    """The backups that take the place of the expired ones, each with the segments that it needs for that."""
+def _replacements(stored: StoredTimeline, expired: Collection[str]) -> tuple[dict[str, set[Segment]], set[str]]:
+    """The backups that take the place of the expired ones: earlier ones with their segments, and later ones."""
     kept = [base for base in stored.bases if base.name not in expired]
     needed: dict[str, set[Segment]] = {}
+    successors: set[str] = set()
     for base in (base for base in stored.bases if base.name in expired):
         earlier = [other for other in kept if other.position < base.position]
         later = [other for other in kept if other.position > base.position]
@@ -67,15 +68,20 @@ def _replacements(stored: StoredTimeline, expired: Collection[str]) -> dict[str,
             if chain.base.auth == base.auth:
                 continue
         if later:
-            needed.setdefault(later[-1].name, set())
-    return needed
+            successors.add(later[-1].name)
+    return needed, successors
 
 
 def _check_replacements(
     archive: Archive, stored: StoredTimeline, expired: Collection[str], identities: Sequence[Any], trusted: set[str]
 ) -> dict[str, Problem]:
-    needed = _replacements(stored, expired)
+    needed, successors = _replacements(stored, expired)
     problems = _check_backups(archive, [backup for backup in stored.backups if backup.name in needed], trusted)
+    later = [backup for backup in stored.backups if backup.name in successors and backup.name not in needed]
+    for name, problem in _check_backups(archive, later, trusted).items():
+        # A lifecycle rule archives by age, so the older backup is no better. The newest one has been read.
+        if problem.id != "target-archived":
+            problems[name] = problem
     for name in (name for name in needed if needed[name]):
         from balsad.balsadm.backup.verification.chains import check_segments  # It imports the server's storage.
 

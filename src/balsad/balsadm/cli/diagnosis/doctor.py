@@ -44,7 +44,6 @@ def run(context: Context) -> None:
         report = replace(report, findings=with_way_out_first(report.findings, situation))
     unread = {source.source for source in report.facts.unread} | (set() if inspects_hosts else {HOSTS})
     not_checked = [id for id in ids or CHECKS if not report.members or unread.intersection(CHECKS[id].needs)]
-    not_checked += {"control-plane-unchecked"}.intersection(own.id for own in report.findings) - set(not_checked)
     output.result.update(checks=list(ids or CHECKS), not_checked=not_checked)
     output.result["members"] = names = [member.name for member in report.facts.members]
     if names and connection.detected is not None:
