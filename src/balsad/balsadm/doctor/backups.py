@@ -77,7 +77,8 @@ def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:
     for finding in health.findings:
         if finding.id == "data-lost" and _is_loss_handled(finding, health, facts):
             continue
-        of_first_target.append(finding)
+        is_chosen = finding.facts.get("cause") == "timeline-reset" and _has_operator_accepted_loss(health, facts)
+        of_first_target.append(replace(finding, severity="info", remedy="") if is_chosen else finding)
     gathered_before = list(facts.backup_findings)
     if any(finding.id == _POLICY_OUTDATED for finding in of_first_target):  # one command updates both targets
         gathered_before = [finding for finding in gathered_before if finding.facts.get("cause") != _POLICY_OUTDATED]

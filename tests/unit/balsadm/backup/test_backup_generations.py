@@ -113,6 +113,8 @@ def test_the_newest_record_counts_until_its_guard_is_removed(deletes):
         ([guard("a"), guard("b", time=NOW - 400)], [("guard-lost", "b", "warning")]),
         ([guard("b", time=NOW - 400)], [("guard-lost", "b", "error")]),
         ([guard("new-pod", installed=NOW - 390), guard("old-pod", time=NOW - 400)], []),
+        ([guard("renamed", installed=5.5), guard("a", Role.STOPPED, installed=5.5, time=NOW - 400)], []),
+        ([guard("clone", installed=5.5), guard("a", installed=5.5, time=NOW - 400)], [("guard-lost", "a", "warning")]),
         ([guard("a", Role.FAILING, error="403", error_id="target")], [("guard-failing", "a", "error")]),
         ([guard("a", displaced=2), guard("b", displaced=1)], [("guards-take-turns", "", "warning")]),
         ([guard("a", can_test_restores=False)], [("no-restore-tests", "", "info")]),
@@ -132,3 +134,12 @@ def test_findings_about_the_policy():
     ]
     assert found(policy_findings(Generation(), NEW, guards, "", NOW)) == [("guard-keys-differ", "", "error")]
     assert found(policy_findings(Generation(3), NEW, [], "", NOW)) == [("policy-damaged", "", "warning")]
+
+
+def test_a_guard_whose_id_changed_while_it_ran_can_be_removed():
+    target = MemoryTarget({})
+    RecordWriter("prod", "0123").write(target, guard("a"))
+
+    remove_guard(target, "prod", *read_guards(target, "prod", target.list()), NOW)
+
+    assert read_guards(target, "prod", target.list()) == []

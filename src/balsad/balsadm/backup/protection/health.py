@@ -502,10 +502,10 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
             last=current.reached,
         )
     if refusal is not None and not _awaits_backup(current, refusal, now):
-        severity, remedy = ("warning", "list") if isinstance(refusal, EmptiedClusterError) else ("error", "run")
-        yield finding(
-            "latest-not-restorable", severity, f"balsadm backup {remedy}", cause=refusal.id, last=current.reached
+        severity, remedy = (
+            ("warning", "recover") if isinstance(refusal, EmptiedClusterError) else ("error", "backup run")
         )
+        yield finding("latest-not-restorable", severity, f"balsadm {remedy}", cause=refusal.id, last=current.reached)
     for name in health.failed_verifications[:1]:
         failed = finding("backup-verification-failed", "error", "balsadm backup run", name=name)
         yield replace(failed, otherwise=f"balsadm backup show {name}")
