@@ -368,6 +368,9 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "backup.changes.standby": {
             name: f"backup.coordination.live_history:{name}" for name in ("is_elsewhere", "refuse_live_history")
         },
+        "backup.protection.health": {
+            name: f"backup.protection.periods:{name}" for name in ("range_fields", "range_note", "whole_seconds")
+        },
         "cli.kubernetes.k8s_delete": {
             "without_foreign_finalizers": "operations.k8s_objects:without_foreign_finalizers"
         },

@@ -127,6 +127,8 @@ TARGET: Final = {
     "encrypted": Maybe(bool),
     "last_proven_backup": Maybe(str),
     "changes": Maybe(CHANGES),
+    "times": Maybe([{"from": str, "to": str}]),
+    "left_out": Maybe([str]),
     "guards": Maybe([{"host": str, "role": str, "age_s": int, "tests": bool}]),
 }
 CERTIFICATE: Final = {

@@ -42,6 +42,7 @@ from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.config.file_changes import FileChange, SavedFiles
 from balsad.balsadm.history.sources import advising
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.texts import Note
 
 _INSTALL: Final = "sudo sh tools/balsadm_package/install"
 _POLL_S: Final = 0.5
@@ -73,6 +74,11 @@ class Observed:
     is_standby: bool
     active_host: str = ""
     """Where the active archiver runs; empty for a timer."""
+
+    @property
+    def note(self) -> Note:
+        facts = {"name": self.backup.name, "url": self.url, "keys": self.backup.manifest.keys}
+        return Note("install.restored" if self.is_restored else "install.read-back", facts)
 
 
 class Installation:
@@ -176,7 +182,7 @@ class Installation:
         overrides = {name: value for name, value in (("target", job.target), ("identity", job.identity)) if value}
         targets = BackupSettings(self._context.session, overrides).each_target()
         handshakes = [Handshake(job.kind, job.cluster.name, is_copy=bool(number)) for number in range(len(targets))]
-        output.say("install.waiting", unit=self._service)
+        output.status("install.waiting", unit=self._service)
         output.console.flush()
         try:
             responses = self._run_timer(handshakes) if job.kind is JobKind.BACKUP else self._ask_service(handshakes)
@@ -245,8 +251,6 @@ class Installation:
                 self._await_active_archiver(settings, archive) if is_standby else (socket.gethostname(), False)
             )
             self._await_heartbeat(settings, archive)
-        text_id = "install.restored" if is_readable else "install.read-back"
-        self._context.output.say(text_id, name=backup.name, url=url, keys=backup.manifest.keys)
         self._context.output.report(*damage_findings(load_history(settings, archive)))
         return Observed(url, backup, is_readable, is_standby, host)
 

@@ -20,11 +20,12 @@ from balsad.balsadm.backup.formats.guard_records import GuardRecord, Role, remov
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.members.continuity import has_diverged
 from balsad.balsadm.backup.protection.draft import Draft, finish
-from balsad.balsadm.backup.protection.findings import load_guards
+from balsad.balsadm.backup.protection.findings import PROTECT, load_guards
 from balsad.balsadm.backup.protection.publication import Publication, published
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.base.files import PRIVATE_FILE
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.connection import connection_of_cluster, login_of
@@ -110,9 +111,9 @@ def install_guard(
 
 def review_guards(
     context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed]
-) -> list[GuardRecord]:
-    """Stop expecting the guards that are lost, and name those that stand by. Returns the partners that work."""
-    output, name, here = context.output, context.session.connection.name, socket.gethostname()
+) -> tuple[list[GuardRecord], list[Finding]]:
+    """Stop expecting the guards that are lost. Returns the partners that work, and findings about the others."""
+    name, here = context.session.connection.name, socket.gethostname()
     partners, lost, outdated = [], set(), set()
     for policy, own in zip(policies, observed, strict=True):
         target, now = policy.target(), time.time()
@@ -126,8 +127,6 @@ def review_guards(
                 outdated.add(record.host)
             elif record.host != here and record.is_partner(now, own.active_host) and not policy.is_copy:
                 partners.append(record)
-    for host in sorted(lost):
-        output.find("protect-guard-forgotten", about=host, severity="info")
-    for host in sorted(outdated):
-        output.find("protect-guard-outdated", about=host, remedy="balsadm protect")
-    return partners
+    findings = [Finding(id="protect-guard-forgotten", about=host, severity="info", remedy="") for host in sorted(lost)]
+    findings += [Finding(id="protect-guard-outdated", about=host, remedy=PROTECT) for host in sorted(outdated)]
+    return partners, findings

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final, Generic, TypeVar
 
-from balsad.balsadm.backup.protection.health import best_health, cluster_revision, range_note
+from balsad.balsadm.backup.protection.health import best_health, cluster_revision
+from balsad.balsadm.backup.protection.periods import range_note
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.members import MemberStatus

@@ -7,4 +7,5 @@ publication.py  stores the next generation in each target, or takes it back
 sheet.py        the recovery sheet
 findings.py     outdated policies, and guards that are lost, fail or disagree
 health.py       lag, failed verifications and restorable ranges, for status, doctor, the guard and the web UI
+periods.py      describes those ranges
 """

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import math
 import os
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -48,7 +47,6 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.members import probe_cluster
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.texts import Note
 
 LAG_WARNING_S: Final = 60.0
 NEW_TIMELINE_S: Final = 86400.0
@@ -111,6 +109,8 @@ class BackupHealth:
     """Whether the current timeline, or the one before it, has change segments."""
     continuous_range: Span | None = None
     """The newest range of the current timeline in which any time can be restored."""
+    periods: tuple[Span, ...] = ()
+    """All such ranges of all timelines, oldest first, with a gap between any two."""
     lag_revisions: int = 0
     """Revisions of the cluster that are not stored."""
     lag_s: float = 0.0
@@ -232,7 +232,7 @@ def _of_other_cluster(history: ClusterHistory, health: BackupHealth) -> BackupHe
     finding = Finding(
         id="backups-of-other-cluster", about=health.cluster, severity="error", remedy=PROTECT, facts=facts
     )
-    return replace(health, continuous_range=None, last_verified=None, findings=(finding,))
+    return replace(health, continuous_range=None, periods=(), last_verified=None, findings=(finding,))
 
 
 def _with_newest_segment(
@@ -250,7 +250,7 @@ def _with_newest_segment(
             finding = Finding(
                 id="latest-not-restorable", about=health.cluster, severity="error", remedy=PROTECT, facts=facts
             )
-            return replace(health, continuous_range=None, findings=(*health.findings, finding))
+            return replace(health, continuous_range=None, periods=(), findings=(*health.findings, finding))
     return health
 
 
@@ -392,6 +392,7 @@ def assess(
         latest_refusal=refusal,
         is_continuous=any(stored.listed_segments for stored in history.timelines[-2:]),
         continuous_range=_continuous_range(current, summaries[-1]),
+        periods=_periods(readable, summaries),
         other_key_backup=other_key,
         lag_revisions=lag_revisions,
         lag_s=max(0.0, now - stored_ms / 1000) if lag_revisions else 0.0,
@@ -422,6 +423,16 @@ def _is_for_other_key(backup: Backup, keys: frozenset[str]) -> bool:
 def _continuous_range(stored: StoredTimeline, summary: TimelineSummary) -> Span | None:
     end = stored.segments_end if stored.usable_segments else -1
     return next((span for span in reversed(summary.times) if span.first <= end), None)
+
+
+def _periods(history: ClusterHistory, summaries: Sequence[TimelineSummary]) -> tuple[Span, ...]:
+    """The times that an archiver has made restorable. A lone full backup is no period."""
+    periods: list[Span] = []
+    for stored, summary in zip(history.timelines, summaries, strict=True):
+        newest = _continuous_range(stored, summary)
+        if newest is not None or stored.observations:
+            periods += [span for span in summary.times if span.first_ms < span.last_ms or span == newest]
+    return tuple(periods)
 
 
 def _awaits_backup(stored: StoredTimeline, refusal: Problem, now: float) -> bool:
@@ -522,39 +533,6 @@ def damage_findings(history: ClusterHistory) -> Iterator[Finding]:
     if files := history.damaged_files:
         facts = {"count": len(files), "file": files[0], "url": redact(history.url)}
         yield Finding(id="backup-damaged", about=history.name, remedy="balsadm backup verify --all", facts=facts)
-
-
-def whole_seconds(span: Span) -> dict[str, str]:
-    """The first and the last time of a period, rounded so that both can be restored."""
-    first_s = math.ceil(span.first_ms / 1000)
-    return {"first": format_local_time(first_s), "last": format_local_time(max(first_s, span.last_ms // 1000))}
-
-
-def range_note(health: BackupHealth) -> Note | None:
-    """The sentence that says which times can be restored; None without continuous backup."""
-    span = health.continuous_range
-    if span is None:
-        return None
-    fields = whole_seconds(span)
-    if health.lacks_key:
-        return Note("changes.span-without-key", fields)
-    is_current = health.revision and not health.is_cluster_behind and span.last == health.latest_revision
-    if not is_current or health.is_lagging:
-        return Note("changes.span", fields)
-    if health.lag_revisions:
-        return Note("changes.span-behind", {**fields, "behind": f"{health.lag_s:.1f}"})
-    return Note("changes.span-now", fields)
-
-
-def range_fields(health: BackupHealth) -> dict[str, object] | None:
-    """An element of `changes` in the JSON output of `status` and `backup list`; None without continuous backup."""
-    if health.continuous_range is None:
-        return None
-    span, revisions = health.continuous_range, health.timelines[-1].ranges[-1]
-    fields: dict[str, object] = {"cluster": health.cluster, "first": revisions.first, "last": revisions.last}
-    for name, time_ms in (("from", span.first_ms), ("to", span.last_ms)):
-        fields[name] = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
-    return {**fields, "behind_s": round(health.lag_s, 1)} if health.revision else fields
 
 
 def cluster_revision(session: ClusterSession) -> int:

@@ -38,6 +38,7 @@ from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines
+from balsad.balsadm.cli.backup.protect_report import v2_finding
 from balsad.balsadm.cli.backup.snapshots import print_snapshots
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cluster.connection import page_tls
@@ -229,7 +230,7 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     if context.flag("identity") and AGE not in manifest.packed and not context.flags.on("unencrypted"):
         context.output.find("identity-without-recipient", about=manifest.name)
     if manifest.left_out:
-        context.output.find("v2-keys", severity="info", member=manifest.member.name)
+        context.output.report(v2_finding(manifest.member.name, "info"))
     if not context.backups.text("target") and os.path.isdir(archive.target.url):
         remedy = f"balsadm backup run --target s3://BUCKET/{context.session.connection.name or 'NAME'}"
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)

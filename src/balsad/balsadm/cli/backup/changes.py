@@ -10,13 +10,8 @@ from itertools import zip_longest
 
 from balsad.balsadm.backup.catalog.archive import Archive, Backup
 from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
-from balsad.balsadm.backup.protection.health import (
-    BackupHealth,
-    TimelineSummary,
-    range_fields,
-    range_note,
-    whole_seconds,
-)
+from balsad.balsadm.backup.protection.health import BackupHealth, TimelineSummary
+from balsad.balsadm.backup.protection.periods import range_fields, range_note, whole_seconds
 from balsad.balsadm.backup.restore_points.outcomes import (
     EmptiedClusterError,
     Refusal,
@@ -42,7 +37,7 @@ def print_timelines(context: Context, clusters: Sequence[BackupHealth], *, shows
     columns = ["timeline", "started", "restorable-revisions", "restorable-times", "timeline-reason"]
     if len(clusters) > 1:
         columns.insert(1, "cluster")
-    shown = sys.maxsize if shows_all else _RANGES_SHOWN
+    shown = sys.maxsize if shows_all or context.output.is_verbose else _RANGES_SHOWN
     rows = [[row[name] for name in columns] for summary in summaries for row in _rows(context, summary, shown)]
     if rows:
         context.output.line()

@@ -21,7 +21,6 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.configuration.policy import histories_at
 from balsad.balsadm.backup.configuration.settings import FULL_BACKUP_INTERVAL, BackupSettings
-from balsad.balsadm.backup.formats.guard_records import GuardRecord
 from balsad.balsadm.backup.formats.packing import AGE
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.members.access import require_backup_access
@@ -33,9 +32,11 @@ from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.targets import is_same_target
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cli.backup.protect_report import ProtectedTarget, Protection, protection_report, unprotected
 from balsad.balsadm.cli.monitoring import guard
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.setup.clusters import ask_cluster, credentials_of, require_valid_name
@@ -54,6 +55,8 @@ from balsad.balsadm.invocation.protection import (
     require_own_history,
     review_guards,
 )
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
 
 _DEFAULT_NAME: Final = "default"
 _NOT_EMPTY: Final = ("target", "copy", "recipient", "every", "time", "metrics-file", "max-lag", "copy-keep")
@@ -89,7 +92,7 @@ def run(context: Context) -> None:
     if draft.continues:
         output.say("protect.continues", url=redact(draft.continues))
     if is_needed or context.flags.on("dry-run"):
-        output.say("protect.plan", name=cluster.name)
+        output.show(Report(plan=[Note("protect.plan", {"name": cluster.name})]))
         context.confirm(list(_plan(context, earlier, cluster, draft, installation, sheet, publications)))
     else:
         output.say("protect.unchanged", name=cluster.name)
@@ -101,11 +104,28 @@ def run(context: Context) -> None:
         session.probe()  # records the members, for use when the cluster is unreachable
     if has_channels and is_needed:
         guard.test(context)
-    _report(context, policies, observed, sheet.path)
-    _report_old_keys(context, draft, identity, policies)
-    _report_left_behind(context, draft)
-    partners = review_guards(context, policies, observed)
-    _report_gaps(context, cluster, policies, observed, members, partners, has_channels=has_channels)
+    partners, findings = review_guards(context, policies, observed)
+    has_other_hosts = len(members.members) > 1 and cluster.settings.get("kubernetes") is None
+    first, manifests = policies[0], [own.backup.manifest for own in observed]
+    protection = Protection(
+        name=cluster.name,
+        cluster_file=path,
+        sheet=sheet.path,
+        every=first.text("every") or FULL_BACKUP_INTERVAL,
+        time=first.text("time") or "00:00 UTC",
+        targets=list(map(_protected_target, policies, observed)),
+        is_encrypted=all(AGE in manifest.packed for manifest in manifests),
+        key_file=first.text("identity"),
+        v2_member=next((manifest.member.name for manifest in manifests if manifest.left_out), ""),
+        has_channels=has_channels,
+        has_public_secrets=_has_public_secrets(cluster),
+        partners=[record.host for record in partners],
+        second_guard=second_guard_command(cluster) if has_other_hosts else "",
+        findings=[*_old_keys(draft, identity, policies), *_guards_left_behind(draft), *findings, *_other_jobs(cluster)],
+    )
+    output.result["targets"] = list(map(_target_fields, observed))
+    output.record(*unprotected(protection))
+    output.show(protection_report(protection))
 
 
 def _check_flags(context: Context) -> None:
@@ -222,9 +242,11 @@ def _plan(
     if draft.key is not None:  # The key of a dry run is not the one that will be created.
         for settings in (old, new):
             settings.get("backup", {}).pop("recipients", None)
+    if earlier is None and not context.output.is_verbose and context.output.format != "json":
+        new.pop("id", None)
     if changes := list(_lines(cluster_file.changes_between(old, new), text("protect.removed"))):
         step = text("protect.step-save" if earlier else "protect.step-add", name=cluster.name, path=cluster.path)
-        yield "\n       ".join([step, *changes])
+        yield "\n  ".join([step, *changes])
     for own in publications if draft.key is None else ():
         before, after = (
             ", ".join(keys.get("recipients") or ()) for keys in (own.earlier or {}, own.generation.settings)
@@ -250,36 +272,28 @@ def _lines(changes: Mapping[str, Any], removed: str, prefix: str = "") -> Iterat
             yield f"{prefix}{name} = {shown}"
 
 
-def _report(context: Context, policies: Sequence[BackupSettings], observed: Sequence[Observed], sheet: str) -> None:
-    output, text, first = context.output, context.text, policies[0]
-    output.result["targets"] = [
-        {
-            "target": own.url,
-            "backup": own.backup.name,
-            "encrypted": AGE in own.backup.manifest.packed,
-            "restored": own.is_restored,
-            "standby": own.is_standby,
-        }
-        for own in observed
-    ]
-    output.line()
-    every, at = first.text("every") or FULL_BACKUP_INTERVAL, first.text("time") or "00:00 UTC"
-    output.say("protect.done", name=context.session.connection.name, every=every, time=at)
-    rows = []
-    for policy, own in zip(policies, observed, strict=True):
-        keep = {"changes": "7d", **policy.table.get("keep", {})}
-        keep.setdefault("replaced", "forever")
-        is_encrypted = text("backup.is-encrypted" if AGE in own.backup.manifest.packed else "backup.is-plain")
-        rows.append((own.url, own.backup.name, is_encrypted, ",".join(f"{rule}={keep[rule]}" for rule in keep)))
-    output.table(("target", "backup", "encrypted", "retention"), rows, header=True)
-    output.say("protect.sheet", path=sheet)
-    if first.recipients() and first.text("identity"):
-        output.say("protect.keep-key", path=first.text("identity"))
+def _target_fields(observed: Observed) -> dict[str, object]:
+    return {
+        "target": observed.url,
+        "backup": observed.backup.name,
+        "encrypted": AGE in observed.backup.manifest.packed,
+        "restored": observed.is_restored,
+        "standby": observed.is_standby,
+    }
 
 
-def _report_old_keys(
-    context: Context, draft: Draft, identity: ClusterIdentity, policies: Sequence[BackupSettings]
-) -> None:
+def _protected_target(policy: BackupSettings, observed: Observed) -> ProtectedTarget:
+    return ProtectedTarget(
+        url=observed.url,
+        keep=policy.table.get("keep", {}),
+        test=observed.note,
+        keeps_all=not policy.keep().is_set,
+        is_directory=kind_of_store(policy.table) is DIRECTORY,
+        is_standby=observed.is_standby,
+    )
+
+
+def _old_keys(draft: Draft, identity: ClusterIdentity, policies: Sequence[BackupSettings]) -> Iterator[Finding]:
     """After a change of the key: which backups still need an earlier one."""
     if draft.earlier.get("recipients") in (None, draft.policy.get("recipients")):
         return
@@ -291,20 +305,19 @@ def _report_old_keys(
             until = last_expiry(old, keep, policy.every_s())
             if until is not None and has_ended:
                 until = max(until, datetime.now(UTC) + keep.replaced) if keep.replaced else None
-            context.output.find(
-                "protect-old-key",
-                severity="info",
-                state="expires" if until else "stays",
-                url=redact(state.archive.target.url),
-                first=old[-1].name,
-                last=old[0].name,
-                count=len(old),
-                recipients=", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
-                until=f"{until:%Y-%m-%d}" if until else "",
-            )
+            facts = {
+                "state": "expires" if until else "stays",
+                "url": redact(state.archive.target.url),
+                "first": old[-1].name,
+                "last": old[0].name,
+                "count": len(old),
+                "recipients": ", ".join(sorted({key for backup in old for key in backup.manifest.recipients})),
+                "until": f"{until:%Y-%m-%d}" if until else "",
+            }
+            yield Finding(id="protect-old-key", severity="info", remedy="", facts=facts)
 
 
-def _report_left_behind(context: Context, draft: Draft) -> None:
+def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
     """A policy is stored in its target, so the guards that use the former one cannot learn of the change."""
     former, now = draft.former, time.time()
     if former is None or any(is_same_target(former.archive.target.url, store["target"]) for store in draft.stores):
@@ -312,45 +325,15 @@ def _report_left_behind(context: Context, draft: Draft) -> None:
     moved = {record.host for record in draft.stored[0].guards} | {socket.gethostname()}
     remedy = command_line("balsadm", "protect", "--target", redact(draft.policy["target"]))
     for host in sorted({record.host for record in former.guards if not record.is_lost(now)} - moved):
-        context.output.find("protect-guard-left", about=host, remedy=remedy, url=redact(former.archive.target.url))
+        facts = {"url": redact(former.archive.target.url)}
+        yield Finding(id="protect-guard-left", about=host, remedy=remedy, facts=facts)
 
 
-def _report_gaps(
-    context: Context,
-    cluster: KnownCluster,
-    policies: Sequence[BackupSettings],
-    observed: Sequence[Observed],
-    members: Membership,
-    partners: Sequence[GuardRecord],
-    *,
-    has_channels: bool,
-) -> None:
-    """What is still unprotected."""
-    find, first = context.output.find, policies[0]
-    if all(kind_of_store(policy.table) is DIRECTORY for policy in policies):
-        find("protect-only-directories", remedy="balsadm protect --copy s3://BUCKET/PREFIX")
-    elif len(policies) == 1:
-        find("protect-one-target", severity="info", remedy="balsadm protect --copy URL")
-    if not first.recipients():
-        find("protect-unencrypted", remedy="balsadm protect --encrypt")
-    elif not first.text("identity"):
-        find("protect-no-identity", severity="info", remedy="balsadm protect --identity FILE")
-    if not all(policy.keep().is_set for policy in policies):
-        find("protect-keeps-all", remedy="balsadm protect --keep-daily 14 --keep-weekly 8")
-    if not has_channels:
-        find("protect-no-alerts", name=cluster.name, path=cluster.path)
-    if _has_public_secrets(cluster):
-        find("protect-public-secrets", remedy=command_line("chmod", "600", cluster.path), path=cluster.path)
-    if standby := [own.url for own in observed if own.is_standby]:
-        find("protect-standby", severity="info", url=", ".join(standby))
-    elif partners:
-        context.output.say("protect.partners", hosts=", ".join(record.host for record in partners))
-    elif len(members.members) > 1 and cluster.settings.get("kubernetes") is None:
-        find("protect-one-guard", severity="info", command=second_guard_command(cluster))
+def _other_jobs(cluster: KnownCluster) -> Iterator[Finding]:
     for installed in installed_jobs(cluster):
         if installed.job.kind is not JobKind.GUARD:
             remedy = command_line(*installed.installer, "--remove")
-            find("protect-other-job", about=installed.unit, severity="info", remedy=remedy)
+            yield Finding(id="protect-other-job", about=installed.unit, severity="info", remedy=remedy)
 
 
 def _has_public_secrets(cluster: KnownCluster) -> bool:

@@ -19,6 +19,7 @@ from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.config.cluster_file import KnownCluster, note_backup
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.output.report import Report
 
 _EVERY: Final = "1h"
 
@@ -97,6 +98,7 @@ def _install(context: Context, given: Job) -> None:
     earlier = next((own.job for own in installed_jobs(given.cluster) if own.job.kind is job.kind), None)
     installation = Installation(context, job, given.cluster)
     observed = installation.run(restarts=True)
+    output.show(Report(result=[own.note for own in observed]))
     installation.show_log()
     if job.kind is JobKind.BACKUP:
         output.say("schedule.enabled", unit=installation.unit, at=f"{job.interval.next_run():%H:%M}")

@@ -9,7 +9,6 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.diagnosis.doctor import report_failure
 from balsad.balsadm.cli.diagnosis.health_report import findings_report, state_headline
@@ -115,34 +114,18 @@ def _show_leftovers(context: Context) -> None:
 
 
 def _show_backups(context: Context, report: Examination) -> None:
-    if report.facts.backup_health is None and report.facts.copy_health is None:
+    first, second = report.facts.backup_health, report.facts.copy_health
+    if not (targets := [health for health in (first, second) if health is not None]):
         return
-    from balsad.balsadm.backup.protection.health import range_fields, range_note
+    from balsad.balsadm.cli.diagnosis.status_backups import backups_report, target_fields
 
-    output, targets = context.output, []
-    for health, is_copy in ((report.facts.backup_health, False), (report.facts.copy_health, True)):
-        if health is None:
-            continue
-        fields: dict[str, object] = {"target": redact(health.target), "copy": is_copy}
-        targets.append(fields)
-        if (backup := health.last_verified) is not None:
-            is_encrypted = bool(backup.manifest.recipients)
-            fields |= {"encrypted": is_encrypted, "last_proven_backup": backup.manifest.facts["taken"]}
-            how = context.text("status.encrypted" if is_encrypted else "status.unencrypted")
-            output.say("status.copy" if is_copy else "status.target", url=fields["target"], how=how)
-            output.say("status.last-backup", age=context.text.ago(datetime.now(UTC) - backup.manifest.taken))
-        if note := range_note(health):
-            fields["changes"] = range_fields(health)
-            output.say(note.text_id, **note.facts)
-        if health.guards:
-            fields["guards"] = guards = [guard.summary(datetime.now(UTC).timestamp()) for guard in health.guards]
-            names = (f"{own['host']} ({context.text('status.guard-' + str(own['role']))})" for own in guards)
-            output.say("status.guards", guards=", ".join(names))
-        if not is_copy and "last_proven_backup" in fields:
-            output.result["last_proven_backup"] = fields["last_proven_backup"]
-        if not is_copy and "changes" in fields:
-            output.result["changes"] = [fields["changes"]]
-    output.result["targets"] = targets
+    output, now = context.output, datetime.now(UTC)
+    output.show(backups_report(targets, now, context.text))
+    output.result["targets"] = fields = [target_fields(health, now, is_copy=health is second) for health in targets]
+    if first is not None and "last_proven_backup" in fields[0]:
+        output.result["last_proven_backup"] = fields[0]["last_proven_backup"]
+    if first is not None and "changes" in fields[0]:
+        output.result["changes"] = [fields[0]["changes"]]
 
 
 def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:

@@ -56,7 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.keys-missing": "The prefix {prefix} has fewer keys than expected: {count} instead of at least {wanted}.",
     "finding.member-behind": "{member} was {behind} revisions behind the cluster, so this backup lacks them. Choose another member with `balsadm backup run --member NAME`.",
     "finding.backup-changed": "{name} can be restored, but its data differs from what was saved.",
-    "finding.v2-keys": "{member} also has keys of the v2 API, which snapshots do not contain. To save them, run on its host: ETCDCTL_API=2 etcdctl backup --data-dir DATA-DIR --backup-dir COPY",
+    "finding.v2-keys": "{member} has keys of the v2 API, which are not stored: no snapshot contains them. To save them, run this regularly on its host:",
     "finding.backup-same-disk": "The backups are stored on this machine, in {path}, and would be lost with it. Choose another target:",
     "finding.backup-old": "No verified backup is younger than {age}.",
     "finding.empty-target-accepted": "{url} had backups and is now empty. It counts as a new target from now on. If its disk is not mounted, mount it now: backups would go to the disk below.",

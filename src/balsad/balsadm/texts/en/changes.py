@@ -73,6 +73,8 @@ TEXTS: Final[dict[str, str]] = {
     "restore.backup-failed-verification": "Warning: the backup {name} failed verification. It is used because you named it.",
     "restore.accept": "\nTo use revision {revision} of timeline {timeline} instead:\n  {command}",
     "changes.span": "Any point in time from {first} to {last} can be restored.",
+    "changes.span-gaps-now": "Any point in time from {first} to now can be restored, except for {count} {count:gap|gaps}.",
+    "changes.span-gaps": "Any point in time from {first} to {last} can be restored, except for {count} {count:gap|gaps}.",
     "changes.span-without-key": "The changes from {first} to {last} are stored. Restoring them needs the secret key, which cannot be read here.",
     "changes.span-now": "Any point in time from {first} to now can be restored.",
     "changes.span-behind": "Any point in time from {first} to {behind} s ago can be restored.",

@@ -46,7 +46,6 @@ TEXTS: Final[dict[str, str]] = {
     "status.no-leader": "{name} has no leader and accepts no writes.",
     "status.unknown": "{name} has no quorum that is visible from here. It may still be serving other clients.",
     "status.space": "Database size: {share} % of the {quota} quota.",
-    "status.last-backup": "Last verified backup: {age}.",
     "column.health": "health",
     "column.db-size": "db size",
     "role.leader": "leader",
@@ -154,7 +153,6 @@ TEXTS: Final[dict[str, str]] = {
     "du.partial": "The measurement ran out of time, so these numbers are lower bounds.",
     "finding.member-hidden.advertised": "{about} is active according to {other}, but advertises the client URL {url}, which is unreachable from this machine: {reason}. Its --advertise-client-urls must be an address that clients can reach and that --listen-client-urls covers. To test the URL:",
     "status.target": "Backups in {url}: {how}.",
-    "status.copy": "Second target {url}: {how}.",
     "status.encrypted": "encrypted",
     "status.unencrypted": "not encrypted",
 }

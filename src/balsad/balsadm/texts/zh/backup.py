@@ -56,7 +56,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.keys-missing": "前缀 {prefix} 下的键少于预期：{count} 个，应至少为 {wanted} 个。",
     "finding.member-behind": "{member} 落后集群 {behind} 个修订版本，此备份不包含这些版本。请用 `balsadm backup run --member NAME` 选择其他成员。",
     "finding.backup-changed": "{name} 可以恢复，但其数据与保存时不一致。",
-    "finding.v2-keys": "{member} 还有 v2 API 的键，快照不包含这些键。如需保存，请在其主机上运行：ETCDCTL_API=2 etcdctl backup --data-dir DATA-DIR --backup-dir COPY",
+    "finding.v2-keys": "{member} 有 v2 API 的键，这些键不会被存储：快照不包含它们。如需保存，请在其主机上定期运行：",
     "finding.backup-same-disk": "备份存放在本机的 {path}，本机故障时会一并丢失。请选择其他目标：",
     "finding.backup-old": "{age} 内没有已验证的备份。",
     "finding.empty-target-accepted": "{url} 之前有备份，现在为空，此后将被视为新的备份目标。如果其磁盘未挂载，请立即挂载，否则备份会写入挂载点所在的磁盘。",

@@ -73,6 +73,8 @@ TEXTS: Final[dict[str, str]] = {
     "restore.backup-failed-verification": "警告：备份 {name} 未通过验证。因为你指定了它，所以仍然使用。",
     "restore.accept": "\n如要改用时间线 {timeline} 的修订版本 {revision}：\n  {command}",
     "changes.span": "{first} 至 {last} 之间的任意时间点均可恢复。",
+    "changes.span-gaps-now": "{first} 至今的任意时间点均可恢复，{count} 处缺口除外。",
+    "changes.span-gaps": "{first} 至 {last} 之间的任意时间点均可恢复，{count} 处缺口除外。",
     "changes.span-without-key": "已存储 {first} 至 {last} 的变更。恢复它们需要私钥，而本机无法读取该私钥。",
     "changes.span-now": "{first} 至今的任意时间点均可恢复。",
     "changes.span-behind": "{first} 至 {behind} 秒前的任意时间点均可恢复。",

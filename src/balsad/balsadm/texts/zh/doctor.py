@@ -46,7 +46,6 @@ TEXTS: Final[dict[str, str]] = {
     "status.no-leader": "{name} 没有 leader，无法写入。",
     "status.unknown": "从本机看不到 {name} 的多数派。它可能仍在为其他客户端提供服务。",
     "status.space": "数据库大小：占配额 {quota} 的 {share} %。",
-    "status.last-backup": "最近一次已验证的备份：{age}。",
     "column.health": "健康状态",
     "column.db-size": "数据库大小",
     "role.leader": "leader",
@@ -154,7 +153,6 @@ TEXTS: Final[dict[str, str]] = {
     "du.partial": "统计超时，以上数字仅为下限。",
     "finding.member-hidden.advertised": "{other} 显示 {about} 工作正常，但本机无法访问它公布的客户端 URL {url}：{reason}。它的 --advertise-client-urls 必须是客户端可达、且包含在 --listen-client-urls 中的地址。测试该 URL：",
     "status.target": "{url} 中的备份：{how}。",
-    "status.copy": "第二个备份目标 {url}：{how}。",
     "status.encrypted": "已加密",
     "status.unencrypted": "未加密",
 }

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -18,12 +17,11 @@ from balsad.balsadm.backup.catalog.model import (
     Catalog,
     ClusterHistory,
     SegmentDirectory,
-    StoredTimeline,
     assign_backups,
 )
 from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.scheduler import backup_cause
-from balsad.balsadm.backup.formats.manifest import FileFacts, Manifest, name_of_time
+from balsad.balsadm.backup.formats.manifest import name_of_time
 from balsad.balsadm.backup.formats.observations import AuthState, Delay, Observation
 from balsad.balsadm.backup.formats.segment import Moment, Segment
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline
@@ -38,57 +36,7 @@ from balsad.balsadm.backup.restore_points.ranges import restorable_ranges, resto
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.restore_points.retention import Keep, expired_records, expired_segments, kept
 from balsad.balsadm.base.problem import REFUSED, Problem
-
-EPOCH_S = 1_766_000_000
-
-
-def ms(second: float) -> int:
-    return int((EPOCH_S + second) * 1000)
-
-
-def backup(revision: int, second: int, state: str = "proof", **fields: Any) -> Backup:
-    manifest = Manifest(
-        name=name_of_time(ms(second)),
-        taken=datetime.fromtimestamp(EPOCH_S + second, UTC),
-        revision=revision,
-        file=FileFacts(1, ""),
-        piece=1,
-        packed=(),
-        **{"cluster_name": "prod", "cluster_id": "c1", "auth_revision": 1, "is_continuous": True, **fields},
-    )
-    return Backup(manifest, (f"{state}-1.json",))
-
-
-def segment(first: int, last: int, second: int) -> Segment:
-    return Segment(first, last, ms(second))
-
-
-def timeline(
-    number: int, backups: Sequence[Backup], segments: Sequence[Segment] = (), reason: str = Reason.FIRST, **fields: Any
-) -> StoredTimeline:
-    """`backups` oldest first. The timeline starts with the first of them."""
-    first = backups[0].manifest
-    record = Timeline(
-        id=f"t{number}",
-        sequence=number,
-        cluster=first.cluster_name,
-        cluster_id="c1",
-        directory=f"d{number}",
-        addresses=(f"{first.cluster_name}:2379",),
-        reason=reason,
-        parent="" if reason == Reason.FIRST else f"t{number - 1}",
-        start_revision=first.revision,
-        started_ms=first.time_ms,
-    )
-    own = [
-        replace(backup, manifest=replace(backup.manifest, timeline=record, sequence=n))
-        for n, backup in enumerate(backups, 1)
-    ]
-    return StoredTimeline(timeline=record, backups=tuple(own[::-1]), segments=tuple(segments), **fields)
-
-
-def history(*timelines: StoredTimeline, **fields: Any) -> ClusterHistory:
-    return ClusterHistory(name="prod", timelines=timelines, **fields)
+from tests.kit.balsadm.catalogs import EPOCH_S, backup, history, ms, segment, timeline
 
 
 def ask(cluster: ClusterHistory, second: float | None = None, **request: Any) -> RestorePoint:

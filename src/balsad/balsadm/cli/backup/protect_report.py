@@ -1,0 +1,99 @@
+"""The result of `balsadm protect`: what is protected, and what is left to do. Pure functions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.output.report import Detail, Headline, Item, NextStep, Report, Table
+from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.texts import Note
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProtectedTarget:
+    url: str
+    keep: Mapping[str, object]
+    """The retention rules in the cluster file."""
+    test: Note
+    """Which backup was tested, and how."""
+    keeps_all: bool = False
+    is_directory: bool = False
+    is_standby: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Protection:
+    name: str
+    cluster_file: str
+    sheet: str
+    every: str
+    time: str
+    targets: Sequence[ProtectedTarget]
+    is_encrypted: bool = False
+    key_file: str = ""
+    v2_member: str = ""
+    """A member that has keys of the v2 API, if any."""
+    has_channels: bool = False
+    has_public_secrets: bool = False
+    partners: Sequence[str] = ()
+    """The other hosts with a working guard."""
+    second_guard: str = ""
+    """The command that installs one; empty if the cluster has no other host."""
+    findings: Sequence[Finding] = ()
+    """About earlier keys, other guards and other jobs."""
+
+
+def protection_report(protection: Protection) -> Report:
+    facts = {"name": protection.name, "every": protection.every, "time": protection.time}
+    headline = Headline(Note("protect.done", facts), Color.GOOD)
+    if protection.v2_member:
+        headline = Headline(Note("protect.done-without-v2", facts), Color.WARNING)
+    encrypted = Note("backup.is-encrypted" if protection.is_encrypted else "backup.is-plain", {})
+    rows = [(target.url, encrypted, _retention(target.keep)) for target in protection.targets]
+    result: list[Item] = [headline, Table(rows, ("target", "encrypted", "retention"))]
+    result += [Detail(target.test) for target in protection.targets]
+    if protection.partners and not any(target.is_standby for target in protection.targets):
+        result.append(Note("protect.partners", {"hosts": ", ".join(protection.partners)}))
+
+    keep = Note("protect.sheet", {"path": protection.sheet})
+    if protection.is_encrypted and protection.key_file:
+        keep = Note("protect.keep-key", {"path": protection.sheet, "key": protection.key_file})
+    return Report(result=result, next_steps=[NextStep(keep), *unprotected(protection)])
+
+
+def _retention(keep: Mapping[str, object]) -> str:
+    return ",".join(f"{rule}={value}" for rule, value in {"changes": "7d", **keep}.items())
+
+
+def v2_finding(member: str, severity: str) -> Finding:
+    remedy = "ETCDCTL_API=2 etcdctl backup --data-dir DATA-DIR --backup-dir COPY"
+    return Finding(id="v2-keys", severity=severity, remedy=remedy, facts={"member": member})
+
+
+def unprotected(protection: Protection) -> Iterator[Finding]:
+    targets, file = protection.targets, {"path": protection.cluster_file}
+    if protection.v2_member:
+        yield v2_finding(protection.v2_member, "warning")
+    yield from protection.findings
+    if all(target.is_directory for target in targets):
+        yield Finding(id="protect-only-directories", remedy="balsadm protect --copy s3://BUCKET/PREFIX")
+    elif len(targets) == 1:
+        yield Finding(id="protect-one-target", severity="info", remedy="balsadm protect --copy URL")
+    if not protection.is_encrypted:
+        yield Finding(id="protect-unencrypted", remedy="balsadm protect --encrypt")
+    elif not protection.key_file:
+        yield Finding(id="protect-no-identity", severity="info", remedy="balsadm protect --identity FILE")
+    if any(target.keeps_all for target in targets):
+        yield Finding(id="protect-keeps-all", remedy="balsadm protect --keep-daily 14 --keep-weekly 8")
+    if not protection.has_channels:
+        yield Finding(id="protect-no-alerts", remedy="balsadm guard test", facts={"name": protection.name, **file})
+    if protection.has_public_secrets:
+        yield Finding(id="protect-public-secrets", remedy=command_line("chmod", "600", file["path"]), facts=file)
+    if standby := [target.url for target in targets if target.is_standby]:
+        yield Finding(id="protect-standby", severity="info", remedy="", facts={"url": ", ".join(standby)})
+    elif protection.second_guard and not protection.partners:
+        # It is no remedy, which would get this host's flags.
+        yield Finding(id="protect-one-guard", severity="info", remedy="", facts={"command": protection.second_guard})
