@@ -44,8 +44,19 @@ def open_packed(search: CopySearch, current: CurrentData | None, scratch: ExitSt
             continue
         with search.skipping(name):
             opened = reading.of_packed(host_of[file], file, search.peers, scratch)
-            if read := accept_file(search, CopyKind.SNAPSHOT, name, opened):
+            read = accept_file(search, CopyKind.SNAPSHOT, name, opened)
+            if read is not None and (read.position.members or _needs_v2_backup(search, read.copy, current)):
                 search.add(read)
+
+
+def _needs_v2_backup(search: CopySearch, backup: DataCopy, current: CurrentData | None) -> bool:
+    """Whether an archive of `etcdctl backup` counts: only the first one, and only after the members lost their data.
+
+    That command drops log entries, which renumbers the v2 keys. So it looks like a fork even of its own cluster.
+    """
+    if any(read.packed_v2 is not None and not read.position.members for read in search.found):
+        return False
+    return current is None or not current.is_member or predates(backup, current)
 
 
 def worth_opening(files: Sequence[StoredFile], current: CurrentData | None, db_bytes: float) -> list[StoredFile]:

@@ -18,7 +18,7 @@ from pathlib import Path
 
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.history.comparison import KeySet
-from balsad.balsadm.history.data_dir import db_of_data_dir
+from balsad.balsadm.history.data_dir import data_dir_of, db_of_data_dir
 from balsad.balsadm.history.snapshot_file import opened_snapshot
 from balsad.balsadm.history.v2_keys import V2State, read_v2, read_v2_on_host
 from balsad.balsadm.hosts.files import file_size
@@ -56,6 +56,8 @@ class ReadCopy:
     has_unread_log: bool = False
     may_have_v2_keys: bool = False
     """Whether its log or raft snapshot mentions one. Not set while its log is unread."""
+    packed_v2: V2State | None = None
+    """The v2 keys of a data directory in an archive, which are read while it is unpacked."""
 
     @property
     def has_writes(self) -> bool:
@@ -78,6 +80,7 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
     """Sample a snapshot, or the db file of an old directory. Raises Problem, OSError.
 
     Returns None for the file of another cluster, which lists no member at one of the addresses `peers`.
+    An archive of `etcdctl backup` lists no members at all, so it may be this cluster's.
     """
     db_path = file.path if kind is CopyKind.SNAPSHOT else f"{file.path}/snap/db"
     try:
@@ -89,7 +92,8 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         if kind is CopyKind.SNAPSHOT or is_leftover(copy, time.time()):
             raise
         return _of_rebuilt_directory(host, file, peers, damage)
-    if peers.isdisjoint(peer_addresses(position.members)):
+    is_v2_backup = not position.members and not host.ssh and data_dir_of(db_path) is not None
+    if not is_v2_backup and peers.isdisjoint(peer_addresses(position.members)):
         return None
     if kind is CopyKind.SNAPSHOT and position.db_reason:
         raise Problem("system", path=db_path, reason=position.db_reason)
@@ -171,7 +175,8 @@ def of_packed(host: MemberHost, file: StoredFile, peers: set[str], scratch: Exit
     if (read := of_file(CopyKind.SNAPSHOT, replace(host, ssh=""), unpacked, peers)) is None:
         return None
     copy = replace(read.copy, name=name_of_path(host, file.path), ssh=host.ssh, path=file.path, mark=packed_mark(file))
-    return replace(read, copy=copy)
+    v2 = read_v2(data_dir) if (data_dir := data_dir_of(unpacked.path)) else V2State()
+    return replace(read, copy=copy, may_have_v2_keys=bool(v2.saved), packed_v2=v2)
 
 
 def _describe(kind: CopyKind, host: MemberHost, path: str, position: DataPosition) -> DataCopy:
@@ -215,6 +220,8 @@ def _is_db_file_enough(read: ReadCopy) -> bool:
 
 def read_v2_keys(read: ReadCopy) -> V2State:
     """Read the v2 keys of a copy, which is transferred only if it may have any. Raises Problem, OSError."""
+    if read.packed_v2 is not None:
+        return read.packed_v2
     if not read.may_have_v2_keys:
         return V2State()
     if not read.db_path:

@@ -6,6 +6,7 @@ import json
 import struct
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import Final
 
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.server.offline.db_file import open_view
@@ -14,6 +15,9 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import ConfState
 from balsad.server.storage import DataDir, schema
 from balsad.server.storage.bolt import View
+
+_V2_BACKUP_URL: Final = "http://use-flag--force-new-cluster:2080"
+"""`etcdctl backup` replaces all members by a placeholder with this peer URL."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +36,8 @@ def stored_members(view: View) -> StoredMembers:
     """Read the member list of a db file. Raises StorageError, ValueError, KeyError, TypeError."""
     buckets = FileBuckets("", view)
     rows = (member_of_json(json.loads(value)) for _, value in buckets.scan(schema.MEMBERS, b"", None))
-    listed = sorted((member for member in rows if member.peer_urls), key=lambda member: member.name)
+    real = (member for member in rows if member.peer_urls and _V2_BACKUP_URL not in member.peer_urls)
+    listed = sorted(real, key=lambda member: member.name)
     removed = frozenset(key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None))
     stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
     state = ConfState() if stored is None else schema.decode_conf_state(stored)
