@@ -4,7 +4,7 @@
         {"format": 1, "host": "etcd01", "settings": {"recipients": ["age1new"], "every": null, ...},
          "replaced": {"recipients": [null, ["age1old"]]}, "nonce": ..., "sha256": ...}
 
-Only `protect` writes one, under the next number, and none is ever deleted. A host's own policy is older if it has a
+Only `protect` writes one, under the next number, and none is ever deleted. A host's policy is outdated if it has a
 replaced value. So the cluster file needs no number of its own, and can be copied between hosts or edited by hand.
 """
 
@@ -46,38 +46,50 @@ def _keys(recipients: Iterable[str] | None) -> list[str] | None:
 
 @dataclass(frozen=True, slots=True)
 class Generation:
+    """The current policy of a target. `Generation()` stands for a target that has none, and outdates no host."""
+
     number: int = 0
-    """0 if the target has none."""
     host: str = ""
     settings: Mapping[str, Any] = field(default_factory=dict)
-    """Empty if there is none, or if its file is damaged."""
     replaced: Mapping[str, Sequence[Any]] = field(default_factory=dict)
+    """For each setting, all values that it had before."""
     withdrawn_ms: int = 0
-    """When a failed change of the key was last taken back. Until then, changes may have been stored for that key."""
+    """When a failed change of the key was last reverted. Until then, changes may have been stored for that key."""
+
+    @property
+    def is_stored(self) -> bool:
+        return self.number > 0
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether its file cannot be read, so that only its number is known."""
+        return self.is_stored and not self.settings
 
     def updates_for(self, table: Mapping[str, Any]) -> dict[str, Any]:
-        """The current values of those settings in which a table is older."""
-        own = agreed_settings(table)
-        return {name: self.settings.get(name) for name in own if own[name] in self.replaced.get(name, ())}
+        """The current values of those settings for which a host's table still has a replaced value."""
+        outdated = [name for name, value in agreed_settings(table).items() if value in self.replaced.get(name, ())]
+        return {name: self.settings.get(name) for name in outdated}
 
     def applied_to(self, table: Mapping[str, Any]) -> dict[str, Any]:
+        """A host's table with its outdated settings updated."""
         return {name: value for name, value in {**table, **self.updates_for(table)}.items() if value is not None}
 
     def is_replaced_key(self, recipients: Iterable[str] | None) -> bool:
-        """With None for unknown recipients: whether any were replaced."""
+        """Whether these recipients were replaced. Unknown ones (None) count as replaced after any change of the key."""
         replaced = self.replaced.get(RECIPIENTS, ())
         return bool(replaced) if recipients is None else _keys(recipients) in replaced
 
     def successor(self, table: Mapping[str, Any], earlier: Iterable[Mapping[str, Any]] = ()) -> Generation:
-        """The generation with these settings, which may be this one. `earlier` are settings that hosts have had."""
+        """The generation with these settings; this one if nothing changes. `earlier` are settings that hosts had."""
         settings = agreed_settings(table)
-        replaced = {name: list(values) for name, values in self.replaced.items()}
-        for name, value in (pair for own in (self.settings, *earlier) for pair in own.items()):
-            if value not in replaced.setdefault(name, []):
-                replaced[name].append(value)
-        replaced = {name: [old for old in values if old != settings.get(name)] for name, values in replaced.items()}
-        replaced = {name: values for name, values in replaced.items() if values}
-        if (settings, replaced) == (self.settings, {name: list(values) for name, values in self.replaced.items()}):
+        former = [(name, value) for name, values in self.replaced.items() for value in values]
+        for former_settings in (self.settings, *earlier):
+            former += former_settings.items()
+        replaced: dict[str, list[Any]] = {}
+        for name, value in former:
+            if value != settings.get(name) and value not in replaced.get(name, ()):
+                replaced.setdefault(name, []).append(value)
+        if settings == self.settings and replaced == {name: list(values) for name, values in self.replaced.items()}:
             return self
         return Generation(self.number + 1, socket.gethostname(), settings, replaced, self.withdrawn_ms)
 
@@ -86,7 +98,7 @@ class Generation:
         return {"url": redact(url), "settings": ", ".join(self.updates_for(table)), "other": self.host}
 
     def require_current(self, table: Mapping[str, Any], url: str, *, code: int = REFUSED) -> None:
-        """Raises Problem if these settings are older."""
+        """Raises Problem if these settings are outdated."""
         if self.updates_for(table):
             raise Problem(OUTDATED, code=code, host=socket.gethostname(), **self.outdated_facts(table, url))
 
@@ -100,7 +112,7 @@ def _name(cluster: str, number: int) -> str:
 
 
 def load_generation(target: Target, cluster: str, items: Iterable[Item] | None = None) -> Generation:
-    """The current one. `items` is a listing of the target, if there is one already. Raises Problem."""
+    """Read the current generation. `items` is an existing listing of the target. Raises Problem."""
     if not cluster:
         return Generation()
     prefix = policy_prefix(cluster)
@@ -111,18 +123,19 @@ def load_generation(target: Target, cluster: str, items: Iterable[Item] | None =
 
 
 def _decode(number: int, data: bytes) -> Generation:
+    """Parse a stored generation. Invalid data yields one that `is_damaged`."""
     try:
         generation = of_plain(Generation, {**decode_checksummed(data, _FORMAT), "number": number})
     except ValueError:
         return Generation(number)
-    # `protect` adopts these, and whoever can write to the target must not set local paths.
+    # `protect` adopts these, so write access to the target must not allow setting local paths.
     settings = {name: generation.settings.get(name) for name in _SETTINGS}
     is_valid = is_valid_backup_table({name: value for name, value in settings.items() if value is not None})
     return replace(generation, settings=settings) if is_valid else Generation(number)
 
 
 def publish_generation(target: Target, cluster: str, generation: Generation) -> None:
-    """Raises Problem, also if another `protect` has taken its number."""
+    """Store a generation. Raises Problem, also if another `protect` has taken its number."""
     fields: dict[str, object] = {
         "host": generation.host,
         "settings": generation.settings,
@@ -136,34 +149,38 @@ def publish_generation(target: Target, cluster: str, generation: Generation) -> 
 
 
 class GenerationReader:
-    """For frequent use by several threads: it asks for the next number, instead of listing."""
+    """Tracks the current generation with few listings, which are expensive. Threads may share it.
+
+    each call            asks for the next number
+    every two minutes    reads the known generation again: in an emptied target, the numbers begin again
+    every hour           lists the generations: a lifecycle rule may have removed the next number
+    """
 
     def __init__(self, cluster: str) -> None:
         self._cluster = cluster
         self._generation = Generation()
-        self._list_s = self._reread_s = 0.0
+        self._listing_due_s = self._reread_due_s = time.monotonic()
         self._lock = threading.Lock()
 
     def read(self, target: Target) -> Generation:
-        """Raises Problem."""
+        """Return the current generation. Raises Problem."""
+        if not self._cluster:  # A cluster without a name has no policy.
+            return Generation()
         with self._lock:
-            # A lifecycle rule may have removed the earlier numbers.
-            if time.monotonic() >= self._list_s or self._is_gone(target):
-                stored = load_generation(target, self._cluster)
+            now_s = time.monotonic()
+            if now_s >= self._reread_due_s:
+                if self._generation.is_stored and self._get(target, self._generation.number) != self._generation:
+                    self._listing_due_s = now_s
+                self._reread_due_s = now_s + _REREAD_S
+            if now_s >= self._listing_due_s:
+                listed = load_generation(target, self._cluster)
                 # What was replaced stays so in an emptied target, until `protect` has stored another policy.
-                self._generation = stored if stored.number else replace(self._generation, number=0)
-                self._list_s, self._reread_s = time.monotonic() + _LISTING_S, time.monotonic() + _REREAD_S
-            while self._cluster:
-                number = self._generation.number + 1
-                if (data := target.get(_name(self._cluster, number))) is None:
-                    break
-                self._generation = _decode(number, data)
+                self._generation = listed if listed.is_stored else replace(self._generation, number=0)
+                self._listing_due_s = now_s + _LISTING_S
+            while (newer := self._get(target, self._generation.number + 1)) is not None:
+                self._generation = newer
             return self._generation
 
-    def _is_gone(self, target: Target) -> bool:
-        """In an emptied target, the numbers begin again."""
-        if not (number := self._generation.number) or time.monotonic() < self._reread_s:
-            return False
+    def _get(self, target: Target, number: int) -> Generation | None:
         data = target.get(_name(self._cluster, number))
-        self._reread_s = time.monotonic() + _REREAD_S
-        return data is None or _decode(number, data) != self._generation
+        return None if data is None else _decode(number, data)

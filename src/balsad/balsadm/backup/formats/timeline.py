@@ -80,6 +80,11 @@ class Timeline:
         return str(self.sequence) if self.sequence else self.id
 
     @property
+    def is_stored(self) -> bool:
+        """False for one that is only planned: the target allocates its number and its directory."""
+        return bool(self.directory)
+
+    @property
     def has_diverged(self) -> bool:
         return self.reason in DIVERGED
 

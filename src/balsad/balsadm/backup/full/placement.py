@@ -1,17 +1,22 @@
-"""Assigns a new full backup to a timeline, by comparing its snapshot with the newest anchor in the target."""
+"""Assigns a new full backup to a timeline, by comparing its snapshot with the newest anchor in the target.
+
+read      before the snapshot is taken, so that everything in the catalog is older than the snapshot
+propose   after it: the current timeline if the snapshot may continue it, or else a planned one
+commit    after the restore test: stores a planned timeline, unless another process has started one meanwhile
+"""
 
 from __future__ import annotations
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from balsad.balsadm.backup.catalog import store as timelines
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.emptied import NewHistory, classify_break
-from balsad.balsadm.backup.catalog.model import StoredTimeline
+from balsad.balsadm.backup.catalog.model import Catalog, ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.coordination.live_history import refuse_live_history
 from balsad.balsadm.backup.formats.anchor import (
@@ -29,32 +34,32 @@ from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Re
 from balsad.balsadm.base.problem import Problem
 
 
+@dataclass(frozen=True, slots=True)
 class Placement:
-    """Create it before the snapshot is taken: everything that it has read is then older than the snapshot.
+    """What a target had of a cluster at one moment. All methods raise Problem if the target fails."""
 
-    All methods raise Problem if the target fails.
-    """
+    archive: Archive
+    cluster: ClusterIdentity
+    identities: Sequence[Any]
+    catalog: Catalog
+    history: ClusterHistory
+    anchor: Anchor
+    """The last stored revisions, which a snapshot must have to continue the current timeline."""
 
-    def __init__(self, archive: Archive, cluster: ClusterIdentity, identities: Sequence[Any]) -> None:
-        self._archive = archive
-        self._cluster = cluster
-        self._identities = identities
-        self._load()
-
-    def _load(self) -> None:
-        self._catalog = timelines.load_catalog(self._archive)
-        self.history = self._catalog.history_of(self._cluster)
-        current = self.history.current
-        self._anchor = make_anchor(0, {})
-        if current is not None:
-            store = ChangeStore(self._archive.target, current.timeline.directory, self._identities)
-            self._anchor = timelines.newest_anchor(store, current)
+    @classmethod
+    def read(cls, archive: Archive, cluster: ClusterIdentity, identities: Sequence[Any]) -> Placement:
+        catalog = timelines.load_catalog(archive)
+        history, anchor = catalog.history_of(cluster), make_anchor(0, {})
+        if history.current is not None:
+            store = ChangeStore(archive.target, history.current.timeline.directory, identities)
+            anchor = timelines.newest_anchor(store, history.current)
+        return cls(archive, cluster, identities, catalog, history, anchor)
 
     @property
     def claim_key(self) -> str:
-        """Identifies the cluster among the runners of a target. Clusters with the same ID must not share claims."""
-        cluster, own = self._cluster, {stored.timeline.id for stored in self.history.timelines}
-        others = (stored.timeline for stored in self._catalog.timelines if stored.timeline.id not in own)
+        """The name under which hosts claim this cluster's backups. Clusters with the same ID must not share it."""
+        cluster = self.cluster
+        others = (stored.timeline for stored in self.catalog.timelines if stored not in self.history.timelines)
         if all(timeline.cluster_id != cluster.cluster_id for timeline in others):
             return cluster.cluster_id
         name = cluster.name or " ".join(cluster.addresses)
@@ -66,71 +71,89 @@ class Placement:
         term, index = (position.term, position.index) if position else (0, 0)
         anchor = make_anchor(draft.revision, _digests(snapshot, first, draft.revision), term, index)
         draft = replace(draft, anchor=anchor.for_target(is_encrypted=AGE in draft.packed))
-        current = self.history.current
-        why = Break(Reason.FIRST) if current is None else self._compare(current, draft, snapshot, position)
-        if current is not None and (why is None or why.reason not in DIVERGED):
-            member = replace(draft.member, behind=max(draft.member.behind, self._anchor.revision - draft.revision))
-            draft = replace(draft, replaces_changes=current.is_directory_lost)
-            return replace(draft, timeline=current.timeline, is_continuous=why is None, member=member)
-        assert why is not None
-        if current is not None:
-            refuse_live_history(self._archive.target, self._catalog, current, self._cluster)
-        new = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
-        why = classify_break(why, new, self.history, self._archive.target, self._identities)
-        planned = timelines.plan_timeline(self.history, self._cluster, why, anchor, draft.time_ms)
+        target, current = self.archive.target, self.history.current
+        if current is None:
+            cause = Break(Reason.FIRST)
+        else:
+            difference = self._compare(current, draft, snapshot, position)
+            if difference is None or difference.reason not in DIVERGED:
+                return self._continuing(current, draft, is_continuous=difference is None)
+            refuse_live_history(target, self.catalog, current, self.cluster)
+            new_history = NewHistory(draft.revision, bool(draft.compacted), partial(_digests, snapshot))
+            cause = classify_break(difference, new_history, self.history, target, self.identities)
+        planned = timelines.plan_timeline(self.history, self.cluster, cause, anchor, draft.time_ms)
         return replace(draft, timeline=planned, is_continuous=True)
 
     def _compare(
         self, current: StoredTimeline, draft: Manifest, snapshot: str, position: Position | None
     ) -> Break | None:
-        anchor = self._anchor
-        if current.timeline.cluster_id != self._cluster.cluster_id:
+        """Return None if the snapshot is proved to continue the timeline; otherwise, the reason why it is not."""
+        timeline = current.timeline
+        if timeline.cluster_id != self.cluster.cluster_id:
             return Break(Reason.CLUSTER_ID)
-        if position is not None and (timeline_break := check_position(anchor, position)):
-            return timeline_break
-        if current.timeline.is_restored and draft.revision == anchor.revision == current.timeline.start_revision:
-            return None
-        if draft.revision < anchor.revision:
-            return Break(Reason.UNVERIFIED)  # The member is behind.
-        return check_events(anchor, _digests(snapshot, anchor.first, anchor.revision), draft.compacted)
+        if position is not None and (difference := check_position(self.anchor, position)):
+            return difference
+        if timeline.is_restored and draft.revision == self.anchor.revision == timeline.start_revision:
+            return None  # Nothing was written since balsadm's restore, so there are no events to compare.
+        return _compare_events(self.anchor, draft, snapshot)
 
-    def commit(self, draft: Manifest, snapshot: str, *, is_suspect: bool) -> Manifest:
-        """Create the planned timeline, if there is one, and number the backup.
+    def _continuing(self, current: StoredTimeline, draft: Manifest, *, is_continuous: bool) -> Manifest:
+        revisions_behind = max(draft.member.behind, self.anchor.revision - draft.revision)
+        return replace(
+            draft,
+            timeline=current.timeline,
+            is_continuous=is_continuous,
+            replaces_changes=current.is_directory_lost,
+            member=replace(draft.member, behind=revisions_behind),
+        )
 
-        `is_suspect`: the member is corrupt or behind, so its different events do not show a different history.
+    def commit(self, draft: Manifest, snapshot: str, *, is_member_faulty: bool) -> Manifest:
+        """Store the proposed timeline if it is only planned, and number the backup.
+
+        `is_member_faulty`: the member is corrupt or behind, so its different events do not show a different history.
         """
-        planned = draft.timeline
-        assert planned is not None and draft.anchor is not None
-        while True:
-            self._load()
-            current = self.history.current
-            if planned.directory:
-                own = next((stored for stored in self._catalog.timelines if stored.timeline.id == planned.id), None)
-                return replace(draft, sequence=own.next_backup_sequence if own else 1)
-            if current is not None and is_suspect and _differs_only_in_events(planned, current):
-                return _joined(draft, current, is_continuous=False)
-            if current is not None and current.timeline.id != planned.parent:
-                return self._join(draft, current, snapshot)
-            if created := timelines.create_timeline(self._archive.target, self._catalog, planned, draft.anchor):
+        proposed = draft.timeline
+        assert proposed is not None and draft.anchor is not None
+        while True:  # It repeats if another process takes the timeline's number first.
+            latest = self.read(self.archive, self.cluster, self.identities)
+            if proposed.is_stored:
+                return replace(draft, sequence=_next_sequence(latest.catalog, proposed))
+            if (current := latest.history.current) is not None:
+                if is_member_faulty and _differs_only_in_events(proposed, current):
+                    return _assigned(draft, current, is_continuous=False)
+                if current.timeline.id != proposed.parent:
+                    return _assign_to_concurrent(draft, snapshot, current, current.start_anchor or latest.anchor)
+            if created := timelines.create_timeline(self.archive.target, latest.catalog, proposed, draft.anchor):
                 return replace(draft, timeline=created, sequence=1)
 
-    def _join(self, draft: Manifest, current: StoredTimeline, snapshot: str) -> Manifest:
-        """Another process noticed the same break and started the timeline first."""
-        anchor: Anchor = current.start_anchor or self._anchor
-        why: Break | None = Break(Reason.UNVERIFIED)
-        if anchor.revision <= draft.revision:
-            why = check_events(anchor, _digests(snapshot, anchor.first, anchor.revision), draft.compacted)
-        if current.timeline.cluster_id != draft.cluster_id or (why is not None and why.reason in DIVERGED):
-            raise Problem("timeline-changed", timeline=current.label)
-        return _joined(draft, current, is_continuous=why is None)
+
+def _next_sequence(catalog: Catalog, timeline: Timeline) -> int:
+    """The number of a timeline's next backup; 1 if its files have been deleted meanwhile."""
+    return next((stored.next_backup_sequence for stored in catalog.timelines if stored.timeline.id == timeline.id), 1)
+
+
+def _assign_to_concurrent(draft: Manifest, snapshot: str, started: StoredTimeline, anchor: Anchor) -> Manifest:
+    """Use the timeline that another process has started for the same break. Raises Problem if it is another break."""
+    difference = _compare_events(anchor, draft, snapshot)
+    has_diverged = difference is not None and difference.reason in DIVERGED
+    if has_diverged or started.timeline.cluster_id != draft.cluster_id:
+        raise Problem("timeline-changed", timeline=started.label)
+    return _assigned(draft, started, is_continuous=difference is None)
+
+
+def _compare_events(anchor: Anchor, draft: Manifest, snapshot: str) -> Break | None:
+    if draft.revision < anchor.revision:
+        return Break(Reason.UNVERIFIED)  # The member is behind.
+    return check_events(anchor, _digests(snapshot, anchor.first, anchor.revision), draft.compacted)
 
 
 def _differs_only_in_events(planned: Timeline, current: StoredTimeline) -> bool:
+    """Whether a corrupt member explains the break: it keeps the cluster's ID, and does not lower the revision."""
     is_ahead = planned.cluster_id == current.timeline.cluster_id and planned.start_revision >= planned.parent_revision
     return planned.reason == Reason.EVENTS or (planned.reason == Reason.RESET and is_ahead)
 
 
-def _joined(draft: Manifest, stored: StoredTimeline, *, is_continuous: bool) -> Manifest:
+def _assigned(draft: Manifest, stored: StoredTimeline, *, is_continuous: bool) -> Manifest:
     return replace(draft, timeline=stored.timeline, sequence=stored.next_backup_sequence, is_continuous=is_continuous)
 
 

@@ -193,7 +193,7 @@ class BackupRun:
         target.check(is_new=self._spool.is_new)
         with self._spool as spool:
             spool.clear_others()
-            placement = Placement(self._archive, self._cluster, self._options.identities)
+            placement = Placement.read(self._archive, self._cluster, self._options.identities)
             resumed = self._resume()
             if resumed is None:
                 runner = f"{socket.gethostname()}:{spool.directory}"
@@ -338,13 +338,13 @@ class BackupRun:
         source_fault = next((finding for finding, _ in outcome.failures if finding in SOURCE_FAULTS), "")
         planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
         try:
-            manifest = placement.commit(manifest, self._spool.snapshot, is_suspect=bool(source_fault))
+            manifest = placement.commit(manifest, self._spool.snapshot, is_member_faulty=bool(source_fault))
         except Problem as problem:
             if problem.id == "timeline-changed":
                 self._spool.clear()
             raise
         assert planned is not None and manifest.timeline is not None
-        outcome.has_started_timeline = not planned.directory and planned.id == manifest.timeline.id
+        outcome.has_started_timeline = not planned.is_stored and planned.id == manifest.timeline.id
         if outcome.verdict is not None:
             record_verdict(
                 self._archive, manifest.name, outcome.verdict, outcome.live, how, self._clock(), outcome.failures

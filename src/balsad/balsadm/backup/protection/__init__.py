@@ -3,7 +3,7 @@
 draft.py        the policy: the flags, over the cluster file, over what the targets have stored
 stores.py       the URL and credentials of each target
 keys.py         encryption, and the change of the key
-publication.py  stores the next generation in each target, or takes it back
+publication.py  stores the next generation in each target, or reverts it
 sheet.py        the recovery sheet
 findings.py     outdated policies, and guards that are lost, fail or disagree
 health.py       lag, failed verifications and restorable ranges, for status, doctor, the guard and the web UI

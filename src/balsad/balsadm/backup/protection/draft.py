@@ -144,7 +144,7 @@ def finish(draft: Draft, cluster: ClusterIdentity, directory: str, *, has_guard:
         updates = second.generation.updates_for(copy_table(policy))
         if "keep" in updates and "copy-keep" not in flags:
             _adopt_copy_retention(draft, updates["keep"])
-    if not first.generation.number:
+    if not first.generation.is_stored:
         _adopt(draft, _key_without_generation(draft))
     given = settings_of_flags(flags)
     keep = {**policy.get("keep", {}), **given.pop("keep", {})}

@@ -53,7 +53,7 @@ def policy_findings(
             yield Finding(
                 id=OUTDATED, about=host, severity="error" if has_guard else "warning", remedy=PROTECT, facts=facts
             )
-    if generation.number and not generation.settings:
+    if generation.is_damaged:
         yield Finding(id="policy-damaged", remedy=PROTECT, facts={"url": redact(url)})
     current = [guard for guard in guards if guard.is_running(now) and not generation.updates_for(guard.settings)]
     if any(guard.settings.get(RECIPIENTS) != current[0].settings.get(RECIPIENTS) for guard in current):

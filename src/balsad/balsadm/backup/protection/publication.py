@@ -33,57 +33,79 @@ class Publication:
 
 
 def plan_publications(draft: Draft, cluster: ClusterIdentity) -> list[Publication]:
-    """For the targets whose generation differs from the draft. It writes nothing."""
+    """Plan a generation for each target whose current one differs from the draft. It writes nothing."""
     publications = []
     for table, state in zip(draft.tables, draft.stored, strict=True):
-        earlier = [
-            own for own in _earlier_tables(draft, state) if is_same_target(own.get("target", ""), table["target"])
-        ]
-        backups = state.catalog.history_of(cluster).backups
-        seen = [*map(agreed_settings, earlier), *(guard.settings for guard in state.guards)]
-        seen += [{RECIPIENTS: sorted(backup.manifest.recipients) or None} for backup in backups]
-        seen += _retired_keys(draft)
-        generation = state.generation.successor(table, seen)
-        if generation is not state.generation:
-            in_force = state.generation.settings or (earlier[0] if earlier else None)
-            outdated = [guard for guard in state.guards if generation.updates_for(guard.settings)]
-            publications.append(Publication(state.archive.target, generation, in_force, outdated))
+        earlier_tables = _earlier_tables(draft, state, table["target"])
+        former_settings = [*map(agreed_settings, earlier_tables), *(guard.settings for guard in state.guards)]
+        former_settings += [{RECIPIENTS: keys} for keys in (*_keys_of_backups(state, cluster), *_replaced_keys(draft))]
+        generation = state.generation.successor(table, former_settings)
+        if generation.number == state.generation.number:
+            continue
+        if state.generation.is_stored and not state.generation.is_damaged:
+            earlier: Mapping[str, Any] | None = state.generation.settings
+        else:
+            earlier = next(iter(earlier_tables), None)
+        outdated = [guard for guard in state.guards if generation.updates_for(guard.settings)]
+        publications.append(Publication(state.archive.target, generation, earlier, outdated))
     return publications
 
 
-def _retired_keys(draft: Draft) -> list[dict[str, Any]]:
-    """A key stays retired in a new target, or a host with an old cluster file would bring it back there."""
-    states = [*draft.stored, *([draft.former] if draft.former else [])]
-    retired = [keys for state in states for keys in state.generation.replaced.get(RECIPIENTS, ())]
+def _earlier_tables(draft: Draft, state: StoredState, url: str) -> list[Mapping[str, Any]]:
+    """The settings that a target has had so far: in the cluster file, and then in the policy that it stores."""
+    tables = [*tables_of(draft.earlier), *tables_of(state.copy or {})]
+    return [table for table in tables if is_same_target(table.get("target", ""), url)]
+
+
+def _keys_of_backups(state: StoredState, cluster: ClusterIdentity) -> list[list[str] | None]:
+    """The recipients of each stored backup; None for an unencrypted one."""
+    return [sorted(backup.manifest.recipients) or None for backup in state.catalog.history_of(cluster).backups]
+
+
+def _replaced_keys(draft: Draft) -> list[list[str]]:
+    """The earlier recipients of all targets. Otherwise, an outdated host would bring them back in a new target."""
+    generations = [state.generation for state in draft.stored]
     # The key may be changed together with the target.
-    retired += [agreed_settings(draft.earlier)[RECIPIENTS]]
-    retired += [draft.former.generation.settings.get(RECIPIENTS)] if draft.former else []
-    return [{RECIPIENTS: keys} for keys in retired if keys]
-
-
-def _earlier_tables(draft: Draft, state: StoredState) -> list[Mapping[str, Any]]:
-    return [*tables_of(draft.earlier), *tables_of(state.copy or {})]
+    keys = [agreed_settings(draft.earlier)[RECIPIENTS]]
+    if draft.former is not None:
+        generations.append(draft.former.generation)
+        keys.append(draft.former.generation.settings.get(RECIPIENTS))
+    for generation in generations:
+        keys += generation.replaced.get(RECIPIENTS, ())
+    return [recipients for recipients in keys if recipients]
 
 
 @contextmanager
 def published(
     publications: Sequence[Publication], cluster: str, on_failure: Callable[[Publication, Problem], object]
 ) -> Iterator[None]:
-    """Raises Problem. `on_failure` is called for a generation that could not be taken back."""
-    done = []
+    """Store the generations, and revert them if the block fails. Raises Problem.
+
+    `on_failure` is called for a generation that could not be reverted.
+    """
+    stored = []
     try:
         for publication in publications:
             publish_generation(publication.target, cluster, publication.generation)
-            done.append(publication)
+            stored.append(publication)
         yield
     except BaseException:
-        for publication in done:
-            previous = publication.generation.successor(publication.earlier or publication.generation.settings)
-            if previous.settings[RECIPIENTS] != publication.generation.settings[RECIPIENTS]:
-                previous = replace(previous, withdrawn_ms=int(time.time() * 1000))
+        for publication in stored:
             try:
-                if previous is not publication.generation:
-                    publish_generation(publication.target, cluster, previous)
+                _revert(publication, cluster)
             except Problem as problem:
                 on_failure(publication, problem)
         raise
+
+
+def _revert(publication: Publication, cluster: str) -> None:
+    """Store a further generation with the earlier settings, if there were any others. Raises Problem."""
+    if publication.earlier is None:
+        return
+    failed = publication.generation
+    reverted = failed.successor(publication.earlier)
+    if reverted.number == failed.number:
+        return
+    if reverted.settings[RECIPIENTS] != failed.settings[RECIPIENTS]:
+        reverted = replace(reverted, withdrawn_ms=int(time.time() * 1000))
+    publish_generation(publication.target, cluster, reverted)
