@@ -43,6 +43,20 @@ def test_another_etcd_on_this_machine_is_not_taken_for_the_member(name: str, por
     assert caught.value.id == "loopback-host"
 
 
+def test_an_emptied_member_with_the_default_peer_url_is_found_by_its_name_and_endpoint(tmp_path: Path) -> None:
+    urls = {"endpoints": ("http://127.0.0.1:12379",), "peer_urls": ("http://127.0.0.1:12380",)}
+    server = EtcdServer(name="n1", data_dir=str(tmp_path), unit="etcd.service", **urls)
+
+    def found(name: str, endpoint: str) -> EtcdServer | None:
+        member = KnownMember(name=name, peer_urls=tuple(DEFAULT_PEER_URLS))
+        return inspect_installation(member, {"endpoints": endpoint}).server
+
+    with described_hosts(server):
+        assert found("n1", "http://127.0.0.1:12379").data_dir == str(tmp_path)
+        assert found("n2", "http://127.0.0.1:12379") is None
+        assert found("n1", "http://127.0.0.1:22379") is None
+
+
 @pytest.mark.slow
 def test_a_config_file_after_a_space_is_read_over_ssh(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "ssh").write_text('#!/bin/sh\n[ "$1" = -G ] && exit 0\nfor last; do :; done\nexec sh -c "$last"\n')

@@ -123,7 +123,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.clocks-disagree": "Refused: the time is ambiguous, because the stored times go back by {seconds} s after revision {revision} of timeline {timeline}. The clock of a backup host was wrong. Give a revision instead; `balsadm history KEY` shows revisions.{advice}",
     "follow.cause-key": "the encryption keys have changed",
     "timeline.backups-only": "only those of the full backups",
-    "timeline.earlier-periods": "earlier periods: {count} (see -w json)",
+    "timeline.earlier-periods": "earlier periods: {count} (add -v)",
     "restore.target-first": "Using the backup target {url}.",
     "restore.target-newer": "Using the second target {url}: it has data that {first} lacks.",
     "restore.target-instead": "Using the second target {url}, because {first} cannot supply this point ({reason})",

@@ -123,7 +123,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.clocks-disagree": "已拒绝：时间有歧义，因为时间线 {timeline} 的修订版本 {revision} 之后，存储的时间倒退了 {seconds} 秒。某台备份主机的时钟有误。请改用修订版本；`balsadm history KEY` 可显示修订版本。{advice}",
     "follow.cause-key": "加密密钥已更改",
     "timeline.backups-only": "仅限各全量备份的时间",
-    "timeline.earlier-periods": "更早的时段：{count} 个（见 -w json）",
+    "timeline.earlier-periods": "更早的时段：{count} 个（加上 -v 查看）",
     "restore.target-first": "使用备份目标 {url}。",
     "restore.target-newer": "使用第二个备份目标 {url}：其中有 {first} 缺少的数据。",
     "restore.target-instead": "使用第二个备份目标 {url}，因为 {first} 无法提供该恢复点（{reason}）",

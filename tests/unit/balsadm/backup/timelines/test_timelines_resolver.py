@@ -414,3 +414,21 @@ def test_a_delay_is_retained_as_long_as_its_segment(segments: list[Segment], exp
     removed = expired_segments(history(stored), stored, ms(28))
 
     assert expired_records(stored, removed, ms(28)) == ([delay] if expires else [])
+
+
+def test_the_revision_before_a_loss_is_not_that_of_the_emptied_cluster() -> None:
+    emptied = timeline(2, [backup(2, 100)], [segment(3, 12, 110)], Reason.RESET)
+    emptied = replace(emptied, timeline=replace(emptied.timeline, parent_revision=3000))
+    cluster = history(timeline(1, [backup(3000, 0)]), emptied)
+
+    for revision in (1, 11, 12):
+        loss = assess(cluster, revision, EPOCH_S + 115).findings[0]
+        assert (loss.id, loss.facts["saved"]) == ("data-lost", 3000)
+
+
+def test_a_restore_by_balsadm_ends_the_findings_about_the_loss_before_it() -> None:
+    restored = timeline(3, [backup(1_000_003_000, 200)], reason=Reason.CLUSTER_ID)
+    restored = replace(restored, timeline=replace(restored.timeline, is_restored=True))
+    cluster = history(timeline(1, [backup(3000, 0)]), timeline(2, [backup(2, 100)], reason=Reason.RESET), restored)
+
+    assert assess(cluster, 1_000_003_000, EPOCH_S + 300).findings == ()
