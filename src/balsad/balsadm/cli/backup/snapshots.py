@@ -15,8 +15,10 @@ from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, newest_snapshot
+from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import humanize_bytes
 
@@ -81,6 +83,8 @@ def _test_restore(context: Context, name: str) -> None:
         size, link = os.path.getsize(path), os.path.join(scratch, "snapshot.db")
         require_space(scratch, size)
         os.symlink(os.path.abspath(path), link)
+        data_dir = data_dir_of(path)
+        v2_count = len(read_v2(data_dir).key_set().entries) if data_dir else 0
         revision = read_revisions(path, name)[0]
         try:
             with closing(Drill()) as drill:
@@ -93,7 +97,10 @@ def _test_restore(context: Context, name: str) -> None:
         output.find("keys-missing", severity="error", prefix=prefix, count=count, wanted=wanted)
     if not verdict.missing:
         output.say("snapshots.verified", name=name, revision=revision, keys=verdict.keys)
-    if size % _PAGE_BYTES_MIN == 0:
+    if v2_count:
+        output.say("snapshots.v2-keys", count=v2_count)
+    has_only_v2_keys = v2_count and not verdict.keys  # Their files have checksums of their own.
+    if size % _PAGE_BYTES_MIN == 0 and not has_only_v2_keys:
         output.find("snapshot-without-checksum", about=name)
-    if not verdict.keys:
+    if not (verdict.keys or v2_count):
         output.find("snapshot-without-keys", about=name)

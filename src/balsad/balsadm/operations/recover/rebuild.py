@@ -26,12 +26,14 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.db_metadata import revision_of
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_layout import LayoutPlanner
@@ -208,6 +210,8 @@ class RebuildPlanner:
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
         self.output.show(Report(plan=[Note("rebuild.snapshot", {"backup": snapshot.name})]))
+        if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
+            self.output.find("v2-only", about=snapshot.name)
         plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name))
         if plan.drops_v2_keys:
             self.output.find("v2-left", about=snapshot.name, path=snapshot.name)

@@ -39,6 +39,7 @@ from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.distribution_procedure import refuse_distribution
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
@@ -82,6 +83,8 @@ class HostFinder:
             roster = take_roster(self.session, self.cluster, gone)
 
         old_cluster = roster.membership if roster.membership.members else fallback
+        if old_cluster is not None and not old_cluster.members:  # `etcdctl backup` removes them from its copy
+            old_cluster = Membership(members=tuple(configured_members(self.session)))
         if old_cluster is None or not old_cluster.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
         self._refuse_gone_that_responds(old_cluster, roster)

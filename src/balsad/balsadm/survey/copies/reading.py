@@ -39,6 +39,7 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_directory_keys,
     salvage_member_keys,
 )
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import is_leftover
 from balsad.server.storage.wal.segments import segment_name
 
@@ -99,7 +100,8 @@ def of_file(kind: CopyKind, host: MemberHost, file: StoredFile, peers: set[str])
         raise Problem("system", path=db_path, reason=position.db_reason)
     sample = read_sample(host, db_path)
     if sample.revision is not None and sample.revision < position.db_revision:  # the bump of a restore is no write
-        position = replace(position, db_revision=sample.revision, revision=sample.revision)
+        revision = max(sample.revision, EMPTY_REVISION)
+        position = replace(position, db_revision=revision, revision=revision)
     copy = replace(
         _describe(CopyKind.SNAPSHOT, host, file.path, position),  # an unread log is not a damaged one
         kind=kind,
