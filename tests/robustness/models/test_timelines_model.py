@@ -41,7 +41,7 @@ def test_retention_keeps_what_a_damaged_backup_needs_when_it_is_put_back(tmp_pat
             actions.perform(world, cluster, action)
         assert cluster.log.recorded_times
         for name in ("part-0001", "manifest.json"):
-            oldest = min(file for file in world.files.copy() if file.endswith(name))
+            oldest = next(file for file in world.files.copy() if file.endswith(name))
             targets.check_file_put_back(world, cluster, 100, oldest)
 
 

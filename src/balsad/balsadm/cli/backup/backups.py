@@ -247,7 +247,7 @@ def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -
             "cause": timeline.reason,
             "time": format_local_time(timeline.started_ms / 1000),
         }
-        context.output.report(Finding(id="timeline-started", about=about, remedy="balsadm backup list", facts=fields))
+        context.output.report(Finding(id="timeline-started", about=about, remedy="", facts=fields))
     if (
         timeline is not None
         and timeline.reason == Reason.RESET
