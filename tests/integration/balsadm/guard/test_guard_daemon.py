@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard import actions, checks, daemon
 from balsad.balsadm.guard.action_log import open_action_log
 from balsad.balsadm.guard.alerts import Alert, CheckResult
@@ -70,3 +71,31 @@ def test_no_alert_follows_the_repair_that_fixed_it(clusters, hook, monkeypatch, 
     guard.run()
 
     assert sent_ids() == expected
+
+
+@pytest.mark.parametrize(
+    ("is_writable", "expected"), [(True, "recovery-sheet-rewritten"), (False, "recovery-sheet-stale")]
+)
+def test_a_stale_sheet_is_a_warning_only_if_it_cannot_be_rewritten(clusters, hook, monkeypatch, is_writable, expected):
+    context, rewritten = guard_context(), ["prod-recovery.txt"]
+
+    def run_check(_context):
+        if any(id == DISK.id for id, *_ in hook.events()) and len(hook.events()) > 1:
+            guard.stop()
+        return CheckResult(now=time.time(), found=[Alert(id="recovery-sheet-stale", text="stale"), DISK])
+
+    def refresh_sheet(_session):
+        if not is_writable:
+            raise Problem("system", path="prod-recovery.txt", reason="read-only file system")
+        return rewritten.pop() if rewritten else ""
+
+    monkeypatch.setattr(checks, "run_check", run_check)
+    monkeypatch.setattr(daemon, "refresh_sheet", refresh_sheet)
+    monkeypatch.setattr(Backups, "start", lambda _self: None)
+    monkeypatch.setattr(Backups, "stop", lambda _self: None)
+    settings = replace(load_settings(context), channels={"hook": Channel(webhook=hook.url)})
+    guard = daemon.Guard(context, settings, Timings(check_interval_s=0.01, recheck_s=0.01))
+
+    guard.run()
+
+    assert {id for id, *_ in hook.events()} == {expected, DISK.id}

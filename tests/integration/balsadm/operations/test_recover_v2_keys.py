@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import subprocess
 from urllib.parse import urlencode
 from urllib.request import Request, urlopen
 
@@ -10,6 +11,7 @@ import pytest
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.judges import judge
 from tests.kit.waiting import TIMEOUT_S, wait_for_success
 
 pytestmark = pytest.mark.long
@@ -92,3 +94,26 @@ def test_v2_keys_that_only_an_old_directory_has_are_reported(tmp_path, monkeypat
         [{"prefix": "/users/", "count": 1}],
         [{"prefix": "/orders/", "count": 1}],
     ]
+
+
+def test_the_archive_of_a_v2_backup_is_found_and_restored(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", size=1) as cluster:
+        (host,) = cluster.hosts
+        for key in ("/service/config", "/_hidden"):
+            v2(host, "PUT", key, value="kept")
+        command = [judge("3.5", "etcdctl"), "backup", "--data-dir", host.data_dir, "--backup-dir", tmp_path / "etcd-1"]
+        subprocess.run(command, env={"ETCDCTL_API": "2"}, check=True, capture_output=True)
+        archive = shutil.make_archive(tmp_path / "etcd-1", "gztar", tmp_path, "etcd-1")
+        shutil.rmtree(tmp_path / "etcd-1")
+        v2(host, "DELETE", "/_hidden")
+        assert balsadm("recover").code == 0
+        assert balsadm("backup", "verify", archive, "-w", "json").json["findings"] == []
+        host.kill()
+        shutil.rmtree(host.data_dir / "member")
+
+        advice = balsadm("recover")
+        restored = balsadm("recover", "--from", archive, "--yes")
+
+        assert f"recover --from {archive}" in advice.out
+        assert restored.code == 0, restored.error + cluster.logs()
+        assert [v2(host, "GET", key)["value"] for key in ("/service/config", "/_hidden")] == ["kept", "kept"]
