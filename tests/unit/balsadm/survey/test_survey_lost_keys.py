@@ -21,7 +21,6 @@ from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss
 from balsad.balsadm.survey.write_loss.lost_writes import LossKind, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
-from balsad.server.proto.kv_pb2 import KeyValue
 from tests.kit.balsadm.key_histories import History
 
 MEMBER = DataPosition(
@@ -177,38 +176,12 @@ def test_a_member_that_has_written_since_the_plan_and_lost_its_log_exceeds_the_a
 
 @pytest.mark.parametrize(
     ("sample", "db_reason", "is_compared"),
-    [(Sample(), "", True), (Sample(), "invalid page", False), (Sample(revision=50), "", False)],
+    [(Sample(), "", True), (Sample(), "invalid page", False), (Sample(revision=50), "", True)],
     ids=["unreadable", "known-damage", "compacted"],
 )
-def test_all_keys_are_compared_if_a_sample_is_unexpectedly_unreadable(monkeypatch, sample, db_reason, is_compared):
+def test_all_keys_are_compared_unless_the_sample_of_an_intact_file_agrees(monkeypatch, sample, db_reason, is_compared):
     monkeypatch.setattr(kept_evidence, "read_sample", lambda host: sample)
     member, by_logs = replace(MEMBER, db_reason=db_reason), KeptLog(replace(MEMBER, name="m2"))
     kept = kept_evidence.with_samples(by_logs, [MemberHost(name="m1")], [member], lambda sample: Sampled())
 
     assert bool(groups_to_compare(kept, [member], (), hashes_differ=False)) is is_compared
-
-
-def sampled_without_result(monkeypatch, sample, **source_fields):
-    """The estimate for a member that has the source's log, if the lookup of its sample shows nothing."""
-    monkeypatch.setattr(kept_evidence, "read_sample", lambda host: sample)
-    by_logs = KeptLog(replace(MEMBER, name="m2", **source_fields))
-    return kept_evidence.with_samples(by_logs, [MemberHost(name="m1")], [MEMBER], lambda sample: Sampled())
-
-
-def test_a_member_with_an_unreadable_sample_is_uncertain_until_its_keys_are_compared(monkeypatch):
-    kept = sampled_without_result(monkeypatch, Sample())
-
-    assert ComparedKept(kept, []).history(MEMBER) is Match.UNKNOWN
-    assert corrected(kept, shared(), shared()).history(MEMBER) is Match.SAME
-
-
-@pytest.mark.parametrize(
-    ("source_fields", "is_compared"),
-    [({}, True), ({"compacted": 50}, False), ({"db_revision": 49, "db_index": 59}, False)],
-    ids=["unreadable", "compacted", "behind"],
-)
-def test_a_failed_lookup_in_the_source_confirms_no_member(monkeypatch, source_fields, is_compared):
-    sample = Sample({b"row": KeyValue(key=b"/a", mod_revision=50, version=1)}, revision=50)
-    kept = sampled_without_result(monkeypatch, sample, **source_fields)
-
-    assert bool(groups_to_compare(kept, [MEMBER], (), hashes_differ=False)) is is_compared

@@ -34,7 +34,7 @@ from balsad.balsadm.operations.recover.new_data import NEW_DB, write_archives
 from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.operations.recover.v2_data import carried_over, record_kept, supports_v2
 from balsad.balsadm.survey.member_files.positions import read_copy
-from balsad.balsadm.survey.write_loss.kept_evidence import read_mark, with_earlier_members
+from balsad.balsadm.survey.write_loss.kept_evidence import read_mark
 from balsad.server.offline.db_file import open_view
 
 _NO_QUOTA: Final = 0
@@ -105,8 +105,6 @@ def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan
     """Record where the source ends and which releases can open it, before a compaction changes the file."""
     with open_view(source.path) as view:
         mark = read_mark(view, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
-        if not plan.is_from_survivor:
-            mark = with_earlier_members(mark, view, plan.hosts)
         if (series := cluster_series(view)) is not None:
             plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
     return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(source.path))

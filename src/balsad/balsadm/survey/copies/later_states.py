@@ -15,7 +15,6 @@ from __future__ import annotations
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.survey.copies import reading, screen
-from balsad.balsadm.survey.copies.log_evidence import is_log_continued
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening
@@ -71,11 +70,7 @@ class LaterStates:
         screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
         if not screen.may_be_earlier_state(screening, later.position):
             return False
-        if screen.has_last_write(screening):  # in the db file of `later`
-            return True
-        if is_log_continued(read.position, later.position):  # that write is in the log of `later`
-            return True
-        return self._is_later_state_by_keys(later, read)  # `later` may have compacted that write
+        return screen.has_last_write(screening) or self._is_later_state_by_keys(later, read)
 
     def _is_later_state_by_keys(self, later: ReadCopy, read: ReadCopy) -> bool:
         """Read all keys of both copies, and decide whether further writes can have turned `read` into `later`."""
@@ -101,20 +96,9 @@ def _may_stand_in_for(later: DataCopy, earlier: DataCopy, now: float) -> bool:
 
 def _has_reusable_result(copy: DataCopy) -> bool:
     """Whether the earlier states of this copy may take its result."""
-    has_borrowed_result = bool(copy.continued_by)
-    if has_borrowed_result:
-        return False  # the copy that it came from is already recorded
-    # A damaged copy, or one that another user could have written, must not hide a better one.
-    is_reliable = copy.is_trusted and not copy.is_damaged
-    return is_reliable and _holds_for_earlier_states(copy)
-
-
-def _holds_for_earlier_states(copy: DataCopy) -> bool:
-    """Decide for each kind of result: not compared, has no lost write, or may have one."""
+    if copy.continued_by or copy.is_damaged or not copy.is_trusted:  # it must not hide a better copy
+        return False
     if copy.comparison is None:
         return copy.is_settled  # it was declined or is too old to matter, and so are its earlier states
-    has_no_lost_write = copy.relation is Relation.CONTAINED
-    if has_no_lost_write:
-        # In another history, it may just have deleted the lost keys, which an earlier copy still has.
-        return copy.comparison.theirs.may_be_earlier_state
-    return True
+    # A copy of another history may just have deleted the lost keys, which an earlier one still has.
+    return copy.relation is not Relation.CONTAINED or copy.comparison.theirs.may_be_earlier_state

@@ -36,8 +36,6 @@ def with_log_evidence(
     """
     position, sampled = screening.position, screening.sampled
     screening = replace(screening, has_other_log=compare_logs(current, position) is Match.DIFFERENT)
-    if has_last_request(current, position):  # then the cluster has also had its v2 writes, which no sample covers
-        screening = replace(screening, has_unconfirmed_v2=False)
     if screening.is_last_write_kept:  # the sample has found its last v3 write, so only the v2 keys were in doubt
         return screening
 
@@ -95,15 +93,6 @@ def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int
     return [index for index in position.writes if fork < index <= position.db_index]
 
 
-def is_log_continued(position: DataPosition, later: DataPosition) -> bool:
-    """Whether another log has the last write of this one."""
-    if position.is_log_truncated:  # its last write may be in the missing part
-        return False
-    if position.writes and compare_logs(position, later) is Match.SAME:
-        return has_entries(later, position, [max(position.writes)])
-    return False
-
-
 def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
     """Whether the current log has other requests, or none, at these indexes. Those it has dropped do not count."""
     comparable = [index for index in indexes if current.has_log and index > current.begins]
@@ -113,9 +102,3 @@ def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequen
 def has_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
     """Whether both logs have the same requests at all these indexes."""
     return all(current.checksums.get(index) == position.checksums[index] for index in indexes)
-
-
-def has_last_request(current: DataPosition, position: DataPosition) -> bool:
-    """Whether the current log has the last committed request of another log, which may be one of the v2 API."""
-    committed = [index for index in position.checksums if index <= position.commit]
-    return bool(committed) and has_entries(current, position, [max(committed)])

@@ -43,7 +43,7 @@ class Screening:
     is_last_write_kept: bool = False
     """Whether the current data or its log has the copy's last acknowledged write."""
     has_unconfirmed_v2: bool = False
-    """Whether it may have v2 keys, and the current log does not show its last request. No sample covers them."""
+    """Whether it may have v2 keys. No sample covers them."""
     has_other_log: bool = False
     """Whether the current log does not continue its log. Even a restore that loses nothing causes that."""
     serves_apart: bool = False

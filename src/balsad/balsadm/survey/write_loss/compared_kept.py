@@ -45,7 +45,11 @@ class ComparedKept(Kept):
             return Match.DIFFERENT
         if compared.may_be_deleted and compared.judgement is not Judgement.NOTHING:
             return Match.UNKNOWN  # only the member has /jobs/0: that key is lost, or a client has deleted it
-        if _has_listed_keys(compared) and self.estimate.may_have_left_behind(position):
+        if (
+            compared.may_be_earlier_state
+            and _has_listed_keys(compared)
+            and self.estimate.may_have_left_behind(position)
+        ):
             return Match.UNKNOWN  # a lost value that was overwritten looks like an earlier version of its key
         if self._are_all_writes_accounted_for(position, compared):
             return Match.SAME
@@ -66,9 +70,9 @@ class ComparedKept(Kept):
             return estimated
         if is_proven_loss(estimated):
             return None if self._has_lost_no_key(position) else estimated
-        if compared.is_other_history or (estimated is None and compared.judgement is Judgement.PROVEN):
+        if compared.is_other_history:
             return whole_history(position)
-        if _looks_like_earlier_state(position, compared) and compared.judgement is not Judgement.PROVEN:
+        if _looks_like_earlier_state(position, compared):
             return _without_revisions(estimated)
         return estimated
 

@@ -43,7 +43,7 @@ def groups_to_compare(
         if hashes_differ:  # then no log shows which keys a member has
             groups.append([position])
         elif _needs_comparison(estimate, position, serving):
-            _add_to_group(estimate, position, groups)
+            _add_to_group(position, groups)
     return groups
 
 
@@ -58,20 +58,19 @@ def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[
     return not estimate.is_conclusive(position)
 
 
-def _add_to_group(estimate: Kept, position: DataPosition, groups: list[list[DataPosition]]) -> None:
+def _add_to_group(position: DataPosition, groups: list[list[DataPosition]]) -> None:
     """Add a member to the first group that has all its lost writes, or else begin a new group."""
     for group in groups:
-        if _is_covered_by(estimate, position, group[0]):
+        if _is_covered_by(position, group[0]):
             group.append(position)
             return
     groups.append([position])
 
 
-def _is_covered_by(estimate: Kept, position: DataPosition, later: DataPosition) -> bool:
+def _is_covered_by(position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    have_same_estimate = predicts_lost_keys(estimate, position) == predicts_lost_keys(estimate, later)
     has_intact_db = not later.db_reason
-    return have_same_estimate and has_intact_db and _have_one_history(position, later)
+    return has_intact_db and position.db_revision <= later.revision and _have_one_history(position, later)
 
 
 def _have_one_history(position: DataPosition, later: DataPosition) -> bool:

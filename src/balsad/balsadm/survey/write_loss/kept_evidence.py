@@ -30,11 +30,10 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, on_all, visiting
 from balsad.balsadm.survey.member_files.auth_and_leases import read_state
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions, stored_members
-from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
-from balsad.balsadm.survey.member_files.sampled_writes import Sample, is_deletion, look_up_in_db, read_sample
+from balsad.balsadm.survey.member_files.remote_db import read_db
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
-from balsad.balsadm.survey.write_loss.kept_data import write_mark
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.snapshot_mark import LastRow, SnapshotMark, continues_snapshot
@@ -59,30 +58,13 @@ def with_samples(
         if kept.needs_samples(position):
             verdicts[position.name] = compare(read_sample(host)).match  # the logs leave its history open
         elif position.has_applied_writes and not kept.is_source(position):
-            # The logs already show what it loses. The sample only checks that its db file fits them.
-            sample = read_sample(host)
-            is_readable = sample.revision is not None
-            if is_readable:
-                if _fits_source(sample, compare(sample).match, kept.source):
-                    confirmed.add(position.name)
-            elif position.db_reason:  # the file is known to be damaged, so its log is all that can be compared
+            # The logs already show what it loses. The sample only checks that an intact db file fits them.
+            if position.db_reason or compare(read_sample(host)).match is Match.SAME:
                 confirmed.add(position.name)
-            else:  # the plan calls this member uncertain, unless the comparison of all keys succeeds
-                verdicts[position.name] = Match.UNKNOWN
     return replace(kept, samples=verdicts, confirmed=frozenset(confirmed))
 
 
-def _fits_source(sample: Sample, match: Match, source: DataPosition) -> bool:
-    """Whether `match`, the result of looking up a sample in the source, is what one history would give."""
-    if match is not Match.UNKNOWN:
-        return match is Match.SAME
-    # UNKNOWN is normal for puts that the source has compacted or not reached. For any other, the lookup has failed.
-    puts = [write for write in sample.writes.values() if not is_deletion(write)]
-    has_lookup_failed = any(source.compacted < put.mod_revision <= source.db_revision for put in puts)
-    return source.has_db and not has_lookup_failed
-
-
-# ---- a snapshot is kept: `read_mark` and `with_earlier_members` while it is open, later `examine_snapshot`
+# ---- a snapshot is kept: `read_mark` while it is open, later `examine_snapshot`
 
 
 def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
@@ -98,35 +80,6 @@ def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") 
         salvaged_from=salvaged_from,
         state=read_state(view).mark(),
     )
-
-
-def with_earlier_members(mark: SnapshotMark, view: View, hosts: Sequence[MemberHost]) -> SnapshotMark:
-    """Record in the mark which members are an earlier state of the snapshot.
-
-    Such a member lacks the snapshot's last row, so its own writes are looked up while the snapshot is open as `view`.
-    """
-    earlier = []
-    for host in hosts:
-        # Leaving out an unreadable member is safe: its loss can then only be overstated.
-        with suppress(Problem):
-            position = _read_if_behind(host, mark.revision)
-            if position is None:
-                continue
-            sampled = look_up_in_db(read_sample(host), view)
-            if sampled.match is Match.SAME:
-                has_all_writes = sampled.has_last_write and position.has_exact_revision
-                earlier.append((write_mark(position), Match.SAME if has_all_writes else Match.UNKNOWN))
-    return replace(mark, earlier=tuple(earlier))
-
-
-def _read_if_behind(host: MemberHost, revision: int) -> DataPosition | None:
-    """Read the position of a member that has keys, and may lag behind a snapshot of its own history."""
-    db_revision = read_db(host, plausible_revision)  # this usually saves the transfer of its log
-    if db_revision is None or db_revision <= 1 or db_revision >= revision:
-        return None
-    (position,) = read_positions([host])
-    can_lag = len(position.voters) > 1
-    return position if can_lag and position.revision < revision else None
 
 
 def examine_snapshot(

@@ -5,7 +5,7 @@ A restore asks this before it discards the members' data. For a snapshot at revi
     the member                                                 history     loses
     is at 120, and has the snapshot's last write               SAME        revisions 101 to 120
     is at 120, and has another write at 100                    DIFFERENT   all its writes
-    is at 90, and its log agrees with the member in row one    SAME        no revision
+    is at 90                                                   UNKNOWN     what its keys show
 
 A `position` is what one member's files show. The `mark` is the journal's summary of the snapshot. A *salvaged* snapshot
 was made of a member's damaged files: it either `has_all_of` that member, or `is_partial`.
@@ -19,10 +19,9 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
-    may_share_history,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, write_mark
+from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest
 from balsad.balsadm.survey.write_loss.loss_size import lost_revisions, member_loss, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark, compare_auth, compare_leases
@@ -44,37 +43,11 @@ class KeptSnapshot(Kept):
         return self.mark.has_all_of(position)
 
     def history(self, position: DataPosition) -> Match:
-        """Decide by whether the member has the snapshot's last write, unless it merely lags.
-
-        A follower that stopped at revision 90 lacks the last write of a snapshot at 100, and so seems DIFFERENT. Two
-        things can correct that: the snapshot has writes that were sampled from the follower, or another member whose
-        log agrees with the follower's has the snapshot's last write.
-        """
-        verdict = self._verdict_by_last_write(position)
-        has_reached_snapshot = position.db_revision >= self.mark.revision
-        differs_without_lag = has_reached_snapshot and verdict is Match.DIFFERENT
-
-        by_samples = dict(self.mark.earlier).get(write_mark(position))  # recorded only for a lagging member
-        if by_samples is not None:
-            verdict = Match(by_samples)
-        if differs_without_lag:
-            return verdict
-        if position.has_log:
-            return self._best_verdict_among_peers(position, verdict)
-        return verdict
-
-    def _verdict_by_last_write(self, position: DataPosition) -> Match:
         return next(verdict for other, verdict in self.verdicts if other == position)
 
-    def _best_verdict_among_peers(self, position: DataPosition, own: Match) -> Match:
-        """Combine a member's own verdict with those of the members whose logs agree with its log."""
-        verdicts = {own}
-        for other, verdict in self.verdicts:
-            if other.has_log and may_share_history(other, position):
-                verdicts.add(verdict)
-        if Match.SAME in verdicts:
-            return Match.SAME
-        return Match.UNKNOWN if Match.UNKNOWN in verdicts else Match.DIFFERENT
+    def may_have_left_behind(self, position: DataPosition) -> bool:
+        """A member below the snapshot's revision may lag, or may have started again from older data."""
+        return position.revision < self.mark.revision
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.history.comparison import Comparison, Side
+from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.lost_objects import find_lost_objects
-from balsad.balsadm.survey.judgement import judge, own_keys
+from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
@@ -30,7 +30,7 @@ def describe_loss(
     """
     member, theirs = group[0], comparison.theirs
     has_other_write = is_proven_loss(estimate.lacks(member))
-    is_proven_by_keys = _keys_prove_lost_writes(estimate, member, theirs, is_corrupt=is_corrupt)
+    is_proven_by_keys = _keys_prove_lost_writes(estimate, member, comparison, is_corrupt=is_corrupt)
     may_lose_values = is_proven_by_keys or has_other_write or estimate.may_have_left_behind(member)
     permanent = own_keys(theirs)
     return KeyLoss(
@@ -48,20 +48,18 @@ def describe_loss(
     )
 
 
-def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, theirs: Side, *, is_corrupt: bool) -> bool:
+def _keys_prove_lost_writes(estimate: Kept, member: DataPosition, comparison: Comparison, *, is_corrupt: bool) -> bool:
     """Whether neither lag nor corruption explains the member's differences."""
-    if theirs.may_be_earlier_state:
-        return False
-    if is_corrupt:  # missing keys and other values are then the damage, so a sign of a write is needed
-        has_new_keys_or_versions = bool(theirs.own or theirs.further)
-        return has_new_keys_or_versions or predicts_lost_keys(estimate, member)
-    return True
+    if judge(comparison) is Judgement.PROVEN:
+        return True
+    # It has only deletions, conflicts or keys with leases. In a corrupt member, those are the damage.
+    return not comparison.theirs.may_be_earlier_state and (not is_corrupt or predicts_lost_keys(estimate, member))
 
 
 def _are_writes_of_other_history(estimate: Kept, member: DataPosition, comparison: Comparison) -> bool:
     """Whether a member with lost writes has branched off from the kept data. Otherwise, it is just ahead of it."""
     if predicts_lost_keys(estimate, member):
-        return comparison.is_forked  # both are possible, so the keys decide
+        return not comparison.ours.may_be_earlier_state  # both are possible, so the keys decide
     return True  # the estimate would have noticed a member that is just ahead
 
 

@@ -33,7 +33,7 @@ class SnapshotMark:
     state: StateMark = field(default_factory=StateMark)
     """Digests of its users, roles and leases."""
     earlier: tuple[tuple[str, str], ...] = ()
-    """(`write_mark`, `Match`) of each lagging member: SAME if it has the member's last write, UNKNOWN if older ones."""
+    """Only journals of earlier releases have it. The comparison of keys has replaced these verdicts."""
 
     @property
     def last_row_revision(self) -> int:
@@ -58,40 +58,17 @@ class LastRow(Enum):
 def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
     """Decide from one member's files whether its history contains the snapshot.
 
-    The proof is the snapshot's last write, its last `row`. Without that, other member IDs show another history.
-    Equal ones prove nothing: a reinstallation or `etcdutl snapshot restore` can repeat them.
+    Only the snapshot's last write, its last `row`, shows that. Without it, the comparison of all keys decides.
     """
     if mark.has_all_of(position):
         return Match.SAME
     if position.revision < max(1, mark.revision):
-        return Match.DIFFERENT  # `KeptSnapshot.history` corrects this for a member that merely lags
-    has_same_ids = not mark.member_ids or any(member.id in mark.member_ids for member in position.members)
-    if mark.revision <= 1:  # an empty snapshot has no row
-        return Match.SAME if has_same_ids else Match.DIFFERENT
-    if position.is_reported:  # a running pod, whose db file was not read
-        return Match.UNKNOWN
-    if mark.last_row_revision <= position.compacted:
-        return _verdict_after_compaction(row, has_same_ids=has_same_ids)
-    match row:
-        case LastRow.EQUAL:
-            return Match.SAME
-        case LastRow.OTHER | LastRow.ABSENT:
-            return Match.DIFFERENT
-        case LastRow.UNREAD:
-            return Match.UNKNOWN if has_same_ids else Match.DIFFERENT
-
-
-def _verdict_after_compaction(row: LastRow, *, has_same_ids: bool) -> Match:
-    """Decide for a member that has compacted the row's revision, and so may have dropped the row."""
-    if not has_same_ids:
-        return Match.DIFFERENT  # even with an EQUAL row, which a cluster restored from the snapshot also has
-    match row:
-        case LastRow.EQUAL:
-            return Match.SAME
-        case LastRow.OTHER:
-            return Match.DIFFERENT
-        case LastRow.ABSENT | LastRow.UNREAD:
-            return Match.UNKNOWN
+        may_lag = position.has_known_revision and position.has_writes and len(position.voters) > 1
+        return Match.UNKNOWN if may_lag else Match.DIFFERENT
+    if row is LastRow.EQUAL or mark.revision <= 1:  # an empty snapshot has no row
+        return Match.SAME
+    is_missing = row is LastRow.ABSENT and mark.last_row_revision > position.compacted
+    return Match.DIFFERENT if is_missing or row is LastRow.OTHER else Match.UNKNOWN
 
 
 def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:

@@ -146,23 +146,16 @@ SALVAGED = replace(MARK, salvaged_from="files")
             *(replace(SALVAGED, is_partial=True), log(fingerprint="files", revision=30), LastRow.EQUAL),
             *(SAME, ("at-most", 18, 30)),
         ),
-        "behind": (MARK, log(9), LastRow.UNREAD, DIFFERENT, ("history", 5)),
+        "behind": (MARK, log(9), LastRow.UNREAD, UNKNOWN, None),
+        "behind, and alone": (MARK, log(9, members=OTHERS), LastRow.UNREAD, DIFFERENT, ("history", 5)),
         "empty snapshot": (replace(MARK, revision=1), log(), LastRow.UNREAD, SAME, ("exact", 2, 17)),
-        "empty, other IDs": (
-            replace(MARK, revision=1),
-            log(members=OTHERS),
-            LastRow.UNREAD,
-            DIFFERENT,
-            ("history", 16),
-        ),
         "reported": (MARK, log(25, in_use_on="pod"), LastRow.UNREAD, UNKNOWN, ("at-least", 18, 22)),
-        "compacted, other IDs": (MARK, log(compacted=17, members=OTHERS), LastRow.EQUAL, DIFFERENT, ("history", 16)),
         "equal row": (MARK, log(members=OTHERS), LastRow.EQUAL, SAME, None),
         "other row": (MARK, log(), LastRow.OTHER, DIFFERENT, ("history", 16)),
         "absent row": (MARK, log(), LastRow.ABSENT, DIFFERENT, ("history", 16)),
         "compacted row": (MARK, log(25, compacted=20), LastRow.ABSENT, UNKNOWN, ("exact", 18, 22)),
         "row in the log": (MARK, log(25, db_revision=10), LastRow.UNREAD, UNKNOWN, ("at-most", 18, 22)),
-        "unread, other IDs": (MARK, log(members=OTHERS), LastRow.UNREAD, DIFFERENT, ("history", 16)),
+        "unread, other IDs": (MARK, log(members=OTHERS), LastRow.UNREAD, UNKNOWN, None),
     }
 )
 def test_a_member_is_compared_with_a_snapshot(case: tuple) -> None:
@@ -170,21 +163,6 @@ def test_a_member_is_compared_with_a_snapshot(case: tuple) -> None:
     kept = KeptSnapshot(mark, [(position, continues_snapshot(mark, position, last_row))])
 
     assert (kept.history(position), describe(kept.lacks(position))) == (history, loss)
-
-
-@cases(
-    {
-        "behind": (log(9), DIFFERENT, SAME),
-        "unknown": (log(25), UNKNOWN, SAME),
-        "contradicts the snapshot": (log(25), DIFFERENT, DIFFERENT),
-        "contradicts the log": (log(9, cluster_id=0xB), DIFFERENT, DIFFERENT),
-        "no log": (db_only(30), UNKNOWN, UNKNOWN),
-    }
-)
-def test_a_log_that_continues_a_snapshot_vouches_for_others(case: tuple) -> None:
-    position, own, history = case
-
-    assert KeptSnapshot(MARK, [(SOURCE, SAME), (position, own)]).history(position) is history
 
 
 @cases(
