@@ -6,6 +6,7 @@ api_facts.py        what the members report; inputs.py says how far a survey goe
 member_search/      who the members are, and which other servers use their addresses
 host_visits/        what each member's host shows; with logs/ and member_files/
 copies/             every copy of the data, and how it relates to the current data
+judgement.py        whether a copy has keys that are lost: nothing, possible, proven or unknown
 readings/           the result, as plain values
 situations.py       the ordered table from that result to the way out; its rules are in table/
 write_loss/         for the plans: which writes are lost if a member's data is discarded

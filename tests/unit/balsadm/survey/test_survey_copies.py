@@ -11,7 +11,7 @@ from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, SettledRecord, parse_origin, parse_record
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
-from balsad.balsadm.survey.copies.file_selection import is_from_repair, is_placed_by_repair, worth_reading
+from balsad.balsadm.survey.copies.host_files import is_from_repair, is_placed_by_repair, worth_reading
 from balsad.balsadm.survey.copies.log_evidence import count_discarded, unapplied_writes
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import worth_opening

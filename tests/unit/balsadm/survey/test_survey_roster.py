@@ -11,7 +11,7 @@ from balsad.balsadm.hosts.data_origin import SettledRecord, parse_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.member_search import roster_hosts, roster_search
+from balsad.balsadm.survey.member_search import roster_search
 from balsad.balsadm.survey.member_search.roster import take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import FoundData
 
@@ -44,7 +44,7 @@ def test_an_unreadable_rebuild_record_causes_a_tie_only_if_it_could_decide(
 ):
     def read_host(_session, _evidence, lead):
         host = MemberHost(name=lead.name, data_dir=f"/{lead.name}")
-        return roster_hosts.ReadHost([FoundData(lead, host, POSITIONS[lead.name], is_exact=True)])
+        return roster_search.ReadHost([FoundData(lead, host, POSITIONS[lead.name], is_exact=True)])
 
     def read_origin(host):
         record = record_of_a if host.name == "n1" else record_of_b
@@ -53,7 +53,7 @@ def test_an_unreadable_rebuild_record_causes_a_tie_only_if_it_could_decide(
         return parse_origin(f"modified 1\n{RECORDS[record]}")
 
     monkeypatch.setattr(roster_search, "read_host", read_host)
-    monkeypatch.setattr(roster_hosts, "read_origin", read_origin)
+    monkeypatch.setattr(roster_search, "read_origin", read_origin)
     connection = Mock(endpoints=(), detected=None, cluster=Mock(settings={"hosts": {"n1": {}, "n2": {}}}))
     session = Mock(connection=connection, recorded=[], recorded_id=id_in_cluster_file, other_urls=())
 

@@ -38,9 +38,9 @@ from balsad.balsadm.output.report import Item, NextStep, Report
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.balsadm.survey.write_loss.compared_kept import ComparedKept
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
+from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss
 from balsad.balsadm.texts import Note
 

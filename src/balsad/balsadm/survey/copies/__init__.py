@@ -8,16 +8,13 @@ Start with comparison.py, which runs the steps below, and model.py, which define
 1. Find the copies: search.py
     listed_members               the members' data
     leads, unlisted_servers      servers that the member list lacks
-    host_files, file_selection   old directories and snapshots
+    host_files                   old directories and snapshots
     packed, backups              compressed snapshots; the backup targets
 2. Read the *current data*, with which the cluster would continue: current.py
-    current_source               which member or file that is
     given_up, choices            the copies that the operator has already declined
 3. Select by cheap readings the copies that may have a lost write: screener.py
     screen, log_evidence         the rules
 4. Compare all keys of those copies with the current data: comparer.py
-    damaged_members              salvages damaged files first
-    later_states                 reuses a result for older copies of the same history
 5. Judge the differences (survey/judgement.py), and order both sides: relations.py
 
 The steps read files with reading.py and servers with running_servers.py. context.py handles failed reads.

@@ -5,7 +5,7 @@ comparison.py calls it once the search has found all copies. Each is returned wi
 1. screen     Does a cheap reading suggest that the current data lacks one of its writes? (screener.py)
               If not, the copy stays UNSUSPECTED. Otherwise, it is a *suspect*.
 2. shortcuts  A suspect is not read further if it is *settled*: declined by the operator, or too old to matter.
-              Nor is it if a later state of it has been compared. (later_states.py)
+              Nor is it if a later state of it has been compared.
 3. compare    All keys of both sides are read, and relations.py decides what the differences mean.
 """
 
@@ -19,9 +19,7 @@ from balsad.balsadm.history.comparison import Comparison, KeySet, compare, with_
 from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline
 from balsad.balsadm.survey.copies.current import Current
-from balsad.balsadm.survey.copies.damaged_members import salvage_if_it_could_win
 from balsad.balsadm.survey.copies.given_up import was_stated_by_rebuild
-from balsad.balsadm.survey.copies.later_states import LaterStates
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import is_settled, relate
@@ -29,11 +27,14 @@ from balsad.balsadm.survey.copies.running_servers import read_server_keys
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.judgement import judge
+from balsad.balsadm.survey.judgement import is_earlier_state, judge
+from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.case import names_of
 from balsad.balsadm.survey.table.copy_order import is_leftover, ranked
+from balsad.balsadm.survey.table.sources import needs_new_cluster
 
 
 class Comparer:
@@ -187,3 +188,128 @@ class Comparer:
     def _files_of(self, copy: DataCopy) -> ReadCopy | None:
         """Return what was read of a copy's files. None for a backup, or a server that was only asked."""
         return next((read for read in self.search.found if read.copy.name == copy.name), None)
+
+
+# ---- earlier copies of a history take the result of its newest one
+#
+# Ten daily snapshots from before a restore all differ from the cluster in the same way. Comparing all keys costs a
+# transfer, so only the newest is compared with the cluster. Another copy takes its result after three independent
+# tests:
+#
+#   _has_reusable_result   the newest copy's result also holds for its earlier states
+#   _may_stand_in_for      its kind and age allow it to represent the other copy
+#   _is_later_state        their data shows one history; a few pages are usually enough
+#
+# If a test fails, the other copy is simply compared with the cluster itself.
+
+
+class LaterStates:
+    """`Comparer` calls, for each copy and the newest first:
+
+    1. `find`. If that returns a copy, its result is reused.
+    2. Otherwise `keys_of`, to compare the copy with the cluster.
+    3. `record`, with the result in `read.copy`.
+    """
+
+    def __init__(self, search: CopySearch, now: float) -> None:
+        self._search, self._now = search, now
+        self._recorded: list[ReadCopy] = []
+        self._keys: dict[str, KeySet | Unknown] = {}
+        """The keys that were read of the recorded copies and of the one in progress, by name."""
+
+    def find(self, read: ReadCopy) -> DataCopy | None:
+        """Find a recorded copy that is a later state of this one."""
+        if read.may_have_v2_keys:  # the sampled writes say nothing about them
+            return None
+        for later in self._recorded:
+            if not _may_stand_in_for(later.copy, read.copy, self._now):
+                continue
+            with self._search.skipping(later.copy.name):  # a failed read is recorded, and the loop continues
+                if self._is_later_state(later, read):
+                    return later.copy
+        return None
+
+    def record(self, read: ReadCopy) -> None:
+        """Keep a copy whose result also holds for its earlier states. Free the keys of any other."""
+        if _has_reusable_result(read.copy):
+            self._recorded.append(read)
+        else:
+            self._keys.pop(read.copy.name, None)
+
+    def keys_of(self, read: ReadCopy) -> KeySet | Unknown:
+        """Read all keys of a copy, at most once."""
+        name = read.copy.name
+        if name not in self._keys:
+            self._search.sources.output.status("copy.compares", name=name)
+            self._keys[name] = self._search.or_unknown(lambda: reading.read_keys(read))
+        return self._keys[name]
+
+    def _is_later_state(self, later: ReadCopy, read: ReadCopy) -> bool:
+        """Whether `later` is a later state of `read`. Raises Problem."""
+        screening = Screening(position=read.position, sampled=look_up_on_host(read.sample, later.host, later.db_path))
+        if not screen.may_be_earlier_state(screening, later.position):
+            return False
+        return screen.has_last_write(screening) or self._is_later_state_by_keys(later, read)
+
+    def _is_later_state_by_keys(self, later: ReadCopy, read: ReadCopy) -> bool:
+        """Read all keys of both copies, and decide whether further writes can have turned `read` into `later`."""
+        later_keys, keys = self.keys_of(later), self.keys_of(read)
+        if isinstance(later_keys, Unknown) or isinstance(keys, Unknown):
+            return False
+        differences = compare(later_keys, keys).theirs
+        if read.copy.kind is CopyKind.SNAPSHOT:  # a cluster keeps running after a snapshot, and may delete any key
+            return differences.may_be_earlier_state
+        # A history may have ended in this directory, so a key that only it has may be lost.
+        return is_earlier_state(differences)
+
+
+def _may_stand_in_for(later: DataCopy, earlier: DataCopy, now: float) -> bool:
+    """Whether the kinds and ages of two copies allow one to represent the other."""
+    if earlier.is_server and not later.is_server:
+        return False  # a server needs a repair of its own
+    if is_leftover(later, now):
+        # A file that is over a week old may be of an earlier installation. It represents only other such files.
+        return is_leftover(earlier, now)
+    return True
+
+
+def _has_reusable_result(copy: DataCopy) -> bool:
+    """Whether the earlier states of this copy may take its result."""
+    if copy.continued_by or copy.is_damaged or not copy.is_trusted:  # it must not hide a better copy
+        return False
+    if copy.comparison is None:
+        return copy.is_settled  # it was declined or is too old to matter, and so are its earlier states
+    # A copy of another history may just have deleted the lost keys, which an earlier one still has.
+    return copy.relation is not Relation.CONTAINED or copy.comparison.theirs.may_be_earlier_state
+
+
+# ---- damaged members, which are salvaged on trial to rank them among the sources of a new cluster
+
+
+def salvage_if_it_could_win(
+    search: CopySearch, read: ReadCopy, newest: DataPosition | None
+) -> tuple[DataCopy, KeySet | None]:
+    """Salvage a damaged member that may be the best source of a new cluster, and return it with its keys.
+
+    Any other copy is returned as it is, without keys. `newest` is the best intact data, if there is any.
+    """
+    if _could_be_best_source(search, read, newest):
+        search.sources.output.status("copy.salvages", name=read.copy.name)
+        with search.skipping(read.copy.name):  # catches a failure, and records it for the report
+            return reading.salvaged(read)
+    return read.copy, None
+
+
+def _could_be_best_source(search: CopySearch, read: ReadCopy, newest: DataPosition | None) -> bool:
+    """Whether it is a damaged member that competes with other copies to become the source of a new cluster."""
+    is_damaged_member = read.copy.kind is CopyKind.MEMBER and read.copy.is_damaged
+    has_competitors = len(search.found) > 1 or search.has_backups
+    if is_damaged_member and has_competitors and needs_new_cluster(search.case):
+        return newest is None or not _is_behind(read.position, newest)
+    return False
+
+
+def _is_behind(position: DataPosition, newest: DataPosition) -> bool:
+    """Whether two intact logs show that the newest has everything."""
+    are_logs_usable = newest.has_log and position.has_log and not position.is_log_truncated
+    return are_logs_usable and position.end <= newest.end and may_share_history(position, newest)

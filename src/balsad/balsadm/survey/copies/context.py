@@ -17,10 +17,10 @@ from balsad.balsadm.hosts.data_origin import DataOrigin, read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable
-from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.inputs import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers

@@ -8,21 +8,22 @@ A *sample* is a few writes of a db file. An *origin* says when and how a member 
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cached_property
 
 from balsad.balsadm.base.unknown import Unknown
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.v2_keys import read_v2_on_host
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
 from balsad.balsadm.survey.copies import reading
-from balsad.balsadm.survey.copies.current_source import choose_source
-from balsad.balsadm.survey.copies.file_selection import is_placed_by_repair
 from balsad.balsadm.survey.copies.given_up import read_choices
+from balsad.balsadm.survey.copies.host_files import is_placed_by_repair
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.running_servers import ask_position, cluster_of, read_server_keys
@@ -36,7 +37,7 @@ from balsad.balsadm.survey.member_files.sampled_writes import (
 )
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
-from balsad.balsadm.survey.table.case import names_of
+from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.sources import needs_new_cluster
 from balsad.errors import PermissionDeniedError, UserEmptyError
@@ -189,3 +190,45 @@ def _is_placed_by_repair(search: CopySearch, hosts: Sequence[MemberHost], origin
         if search.origin_of(host) is origin and host.name in search.listings:
             return is_placed_by_repair(search.listings[host.name], origin)
     return False
+
+
+# ---- which member or file has the current data
+#
+# It reads nothing. The first row that applies decides; None means that nothing is compared.
+#
+#   a healthy voter has no other history or hash than the rest   that member
+#   the cluster has a quorum                                     None
+#   a member's intact files were read                            those with the newest log
+#   members still have data, or no new cluster is needed         None
+#   all members have lost their data                             the last written intact file, a trusted one first
+#
+# A file is *trusted* if no other user could have written it.
+
+
+def choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:
+    """Choose a serving member that agrees with the others, if possible one whose host can be read; or else files."""
+    facts = search.facts
+    others = {rival.name for rival in facts.rivals}.union(facts.divergent)
+    serving = [member for member in facts.voters if member.health is Health.HEALTHY and member.name not in others]
+    if serving or facts.has_quorum:
+        return max(serving, key=lambda member: member.name in search.hosts, default=None)
+    return _choose_files(search)
+
+
+def _choose_files(search: CopySearch) -> ReadCopy | None:
+    """Choose the newest intact log of a member or, if all have lost their data, the last written file."""
+    undamaged = [read for read in search.found if not read.copy.is_damaged]
+    undamaged.sort(key=lambda read: read.copy.name)  # so that a tie always has the same winner
+    with_data = names_of(search.case.having(*INTACT, Condition.BLOCKED, Condition.MOVED))
+    logs = [read for read in undamaged if read.copy.name in with_data]
+    if logs:
+        return max(logs, key=lambda read: read.position.end)
+    if with_data or not needs_new_cluster(search.case):  # the members' data exists, but was not read
+        return None
+
+    def rank(read: ReadCopy) -> tuple[bool, float, int]:
+        copy = read.copy
+        return copy.is_trusted, -math.inf if copy.written_at is None else copy.written_at, copy.revision
+
+    files = [read for read in undamaged if read.copy.kind is not CopyKind.MEMBER]
+    return max(files, key=rank, default=None)

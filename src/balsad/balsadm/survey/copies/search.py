@@ -16,7 +16,6 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.survey.cluster_survey import Sources
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.host_files import hung_places, list_files, read_files, select_files
 from balsad.balsadm.survey.copies.leads import follow_leads, former_members, initial_members, peer_addresses
@@ -24,6 +23,7 @@ from balsad.balsadm.survey.copies.listed_members import competing_members, read_
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead, with_unlisted
 from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.readings.cluster import Facts, address
 
 _RECORDS_MAX: Final = 3

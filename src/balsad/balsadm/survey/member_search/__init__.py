@@ -3,10 +3,8 @@
 silent_cluster.py    the members for a survey, if no endpoint lists them
 member_hosts.py      the members and their installations, for an operation
 roster.py            the member list on which both rely, from live lists and from the members' files
-roster_search.py     gathers those lists; roster_leads.py says where, and roster_hosts.py reads a host
-roster_evidence.py   holds them; roster_cluster.py selects the cluster
-roster_members.py    completes the newest list; roster_outsiders.py finds the servers beside it
-roster_unexamined.py the unreachable hosts that may have further members
+roster_search.py     gathers those lists
+roster_evidence.py   holds them, and selects the cluster
 configured.py        the members that only settings name
 rivals.py            looks for second clusters; rival_reports.py interprets the responses
 revision_gaps.py     members of one cluster with different revisions

@@ -19,19 +19,23 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
+from enum import Enum, auto
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.member_search.roster_cluster import newest_list, tied_cluster_id
-from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence, is_among, only_named
-from balsad.balsadm.survey.member_search.roster_hosts import salvage_member_list
-from balsad.balsadm.survey.member_search.roster_members import started_members, with_recorded_members
-from balsad.balsadm.survey.member_search.roster_outsiders import find_strays
-from balsad.balsadm.survey.member_search.roster_search import RosterSearch
-from balsad.balsadm.survey.member_search.roster_unexamined import find_declared_gone, find_unexamined_hosts
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.survey.member_files.histories import covers_every_quorum, may_share_history
+from balsad.balsadm.survey.member_search.roster_evidence import (
+    FoundData,
+    RosterEvidence,
+    is_among,
+    newest_list,
+    only_named,
+    tied_cluster_id,
+)
+from balsad.balsadm.survey.member_search.roster_search import RosterSearch, salvage_member_list
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,3 +127,199 @@ def _build_roster(evidence: RosterEvidence, membership: Membership) -> Roster:
         tied_id=tied_id,
         in_use=[data.host for data in evidence.data if data.is_silent_pod],
     )
+
+
+# ---- completing the newest list
+#
+# A list from a stopped member's files lacks what has happened since. For example, n1's log ends at index 50, and lists
+# n1 and a nameless member. The record, from index 80, calls that one n2 and also has n3. `started_members` returns n1
+# and n2, and `with_recorded_members` adds n3.
+
+
+def started_members(evidence: RosterEvidence, listed: Membership) -> list[KnownMember]:
+    """Select the listed members that have a name anywhere, or data, and complete their entries.
+
+    A list has a member's name and client URLs only if it was written after that member had published them.
+    """
+    lists = [other for other in (*evidence.member_lists(), evidence.record) if other.cluster_id == listed.cluster_id]
+    published = {member.id: member for other in lists for member in other.members if member.client_urls}
+    ids_with_data = {data.member_id for data in evidence.intact_data(listed.cluster_id)}
+    responding_ids = {other.responder_id for other in lists}
+    recorded_ids = {member.id for member in evidence.record.members}
+
+    members = []
+    for member in _without_obsolete_entries(listed, existing_ids=ids_with_data | responding_ids | recorded_ids):
+        published_entry = published.get(member.id, member)
+        name = member.name or published_entry.name or evidence.installed_names.get(member.id)
+        client_urls = member.client_urls or published_entry.client_urls
+        if name:
+            members.append(replace(member, name=name, client_urls=client_urls))
+        elif member.id in ids_with_data:  # its data proves that it has started
+            members.append(replace(member, name=member.id, client_urls=client_urls))
+    return members
+
+
+def _without_obsolete_entries(listed: Membership, existing_ids: set[str]) -> list[KnownMember]:
+    """Drop each entry whose name or peer URL belongs to a member that is known to exist under another ID.
+
+    A restore by etcd 3.4 leaves the old members in the db file, beside the new ones.
+    """
+    existing = [member for member in listed.members if member.id in existing_ids]
+    doubtful = [member for member in listed.members if member.id not in existing_ids]
+    obsolete = [member for member in doubtful if is_among(member, existing)]
+    return [member for member in listed.members if member not in obsolete]
+
+
+def with_recorded_members(
+    evidence: RosterEvidence, listed: Membership, members: Sequence[KnownMember]
+) -> list[KnownMember]:
+    """Add the members that only balsadm's record knows."""
+    record = evidence.record
+    is_record_of_earlier_cluster = bool(listed.cluster_id) and listed.cluster_id != record.cluster_id
+    if is_record_of_earlier_cluster:
+        still_in_cluster_file = [old for old in record.members if evidence.is_at_an_endpoint(old)]
+        return _merged(preferred=members, others=still_in_cluster_file)
+    if not listed.members:  # no server and no file has a list
+        return list(record.members)
+    if _is_record_newer_than_files(evidence, listed):
+        removed_ids = evidence.removed_ids(listed.cluster_id)
+        recorded = [member for member in record.members if member.id not in removed_ids]
+        return _merged(preferred=recorded, others=members)
+    return list(members)
+
+
+def _is_record_newer_than_files(evidence: RosterEvidence, listed: Membership) -> bool:
+    log_ends = [data.position.index for data in evidence.intact_data(listed.cluster_id)]
+    return evidence.record.index > max([listed.index, *log_ends])
+
+
+def _merged(*, preferred: Sequence[KnownMember], others: Sequence[KnownMember]) -> list[KnownMember]:
+    """Join two lists. A member that is in both keeps its preferred entry."""
+    return [*preferred, *(member for member in others if not is_among(member, preferred))]
+
+
+# ---- the unlisted servers that a rebuild must stop too
+#
+#   the server                                     for example
+#   responds with another cluster ID               it was restored by hand
+#   has our cluster ID, but a conflicting log      it was started with --force-new-cluster
+#   has data of a cluster that is tied with ours   n1 and n2 each have a cluster of one, and either may be meant
+
+
+def find_strays(evidence: RosterEvidence, membership: Membership, tied_cluster_id: str) -> list[KnownMember]:
+    """List the strays beside the members in `membership`. `tied_cluster_id` is empty if there is no tie."""
+    servers = _responding_for_other_clusters(evidence, membership.cluster_id)
+    for data in evidence.data:
+        if not data.is_exact:
+            continue  # only its name or port fits, so it may belong to an unrelated cluster on the same host
+        if _has_conflicting_log(evidence, data, membership.cluster_id) or data.cluster_id == tied_cluster_id:
+            servers.append(evidence.owner_of(data))
+
+    by_name = {server.name: server for server in only_named(servers)}
+    return [server for server in by_name.values() if server.name not in membership.names]
+
+
+def _responding_for_other_clusters(evidence: RosterEvidence, our_cluster_id: str) -> list[KnownMember]:
+    """List the servers that have responded with another cluster ID, without the peers that they list."""
+    servers = []
+    for response in evidence.responses:
+        if response.cluster_id != our_cluster_id:
+            servers += [member for member in response.members if member.id == response.responder_id]
+    return servers
+
+
+def _has_conflicting_log(evidence: RosterEvidence, data: FoundData, our_cluster_id: str) -> bool:
+    """Whether this is one of the logs with our cluster ID, and another of them contradicts it."""
+    our_logs = [ours.position for ours in evidence.intact_data(our_cluster_id)]
+    if data.position not in our_logs:
+        return False
+    return not all(may_share_history(data.position, log) for log in our_logs)
+
+
+# ---- the unreachable hosts that may have a further member
+#
+# The newest member list that was found, `listed`, may come from a stopped member, and lack those that were added later.
+# Such a member may have the newest data, so a rebuild waits until its host responds or is given up with `--gone`.
+#
+#   the lead                                       may hide a member if
+#   an endpoint                                    no present or former member explains it
+#   an entry of a member list                      it is in `listed`, and whether it has started is unknown
+#   a name from the cluster file or the settings   no present or former member has that name
+#
+# If the logs prove that `listed` is complete, only the endpoints that the operator has given still count.
+
+
+class _LeadKind(Enum):
+    ENDPOINT = auto()
+    LIST_ENTRY = auto()
+    NAME = auto()
+
+
+def find_unexamined_hosts(
+    session: ClusterSession, evidence: RosterEvidence, listed: Membership, members: Sequence[KnownMember]
+) -> list[tuple[KnownMember, Problem]]:
+    """Apply the table. `members` are those that are known to have started. The results have names for `--gone`."""
+    relevant_kinds = _relevant_kinds(session, evidence, listed)
+    former_members = _former_members(session, evidence, listed)
+    unexplained_endpoints = set(evidence.surplus_endpoints(members)) & set(evidence.endpoints_without(former_members))
+    started_ids = {member.id for member in members}
+    known_names = {member.name for member in (*members, *former_members)}
+
+    unexamined = []
+    for lead, problem in evidence.unreachable.items():
+        kind = _kind_of(lead, evidence)
+        match kind:
+            case _LeadKind.ENDPOINT:
+                may_hide_member = lead.name in unexplained_endpoints
+                name = hostname_of(lead.name)
+            case _LeadKind.LIST_ENTRY:
+                may_hide_member = lead in listed.members and lead.id not in started_ids
+                name = lead.name or lead.id
+            case _LeadKind.NAME:
+                may_hide_member = lead.name not in known_names
+                name = lead.name
+        if may_hide_member and kind in relevant_kinds:
+            unexamined.append((replace(lead, name=name), problem))
+    return unexamined
+
+
+def _kind_of(lead: KnownMember, evidence: RosterEvidence) -> _LeadKind:
+    if lead.name in evidence.endpoints:  # such a lead has the URL as its name
+        return _LeadKind.ENDPOINT
+    return _LeadKind.LIST_ENTRY if lead.id else _LeadKind.NAME
+
+
+def _relevant_kinds(session: ClusterSession, evidence: RosterEvidence, listed: Membership) -> set[_LeadKind]:
+    if not _is_list_complete(evidence, listed):
+        return set(_LeadKind)
+    # Detected endpoints may come from `initial-cluster`, which still has the members that were removed.
+    has_given_endpoints = session.connection.detected is None
+    return {_LeadKind.ENDPOINT} if has_given_endpoints else set()
+
+
+def _is_list_complete(evidence: RosterEvidence, listed: Membership) -> bool:
+    """Whether so many logs were read that no later change of the members can have been committed."""
+    logs = [data.position for data in evidence.intact_data(listed.cluster_id)]
+    return bool(logs) and covers_every_quorum(max(logs, key=lambda log: log.end), logs)
+
+
+def _former_members(session: ClusterSession, evidence: RosterEvidence, listed: Membership) -> list[KnownMember]:
+    """List the recorded members that were removed, or that a rebuild has left behind."""
+    removed_ids = evidence.removed_ids(listed.cluster_id)
+    former = []
+    for record in session.recorded:
+        was_rebuilt = record.cluster_id != evidence.record.cluster_id
+        for member in record.members:
+            was_left_behind = was_rebuilt and not is_among(member, evidence.record.members)
+            if member.id in removed_ids or was_left_behind:
+                former.append(member)
+    return former
+
+
+def find_declared_gone(evidence: RosterEvidence, listed: Membership, gone: Collection[str]) -> list[KnownMember]:
+    """Resolve the names in `gone` that are a nameless member's ID, an endpoint's host or a host of the cluster file."""
+    leads = [replace(member, name=member.id) for member in listed.members if not member.name]
+    leads += [KnownMember(name=hostname_of(url), client_urls=(url,)) for url in evidence.endpoints]
+    leads += [KnownMember(name=name) for name in evidence.host_names]
+    by_name = {lead.name: lead for lead in leads}
+    return [lead for name, lead in by_name.items() if name in gone]

@@ -9,27 +9,42 @@ For example, the only endpoint leads to n1's host. The files there list n1 and n
     ask_servers           the API; enough if `is_confirmed_by_quorum`
     visit_hosts           the WAL and the db file on each host
     adopt_local_list      new leads from this machine's own files, after which both steps are repeated
-
-`roster_leads.py` decides where to look, and `roster_hosts.py` reads a host.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
-from dataclasses import replace
+import os
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.state_dir import scratch_dir
+from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, on_all
-from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.hosts.data_origin import read_origin
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.evidence import PermissionMissing
+from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
+from balsad.balsadm.survey.member_files.positions import read_positions, stored_members
 from balsad.balsadm.survey.member_search.configured import configured_members
-from balsad.balsadm.survey.member_search.roster_cluster import newest_list
-from balsad.balsadm.survey.member_search.roster_evidence import FoundData, RebuildReading, RosterEvidence, only_named
-from balsad.balsadm.survey.member_search.roster_hosts import ReadHost, RunningPod, read_host, read_rebuild_revision
-from balsad.balsadm.survey.member_search.roster_leads import known_members, next_leads
+from balsad.balsadm.survey.member_search.roster_evidence import (
+    FoundData,
+    RebuildReading,
+    RosterEvidence,
+    newest_list,
+    only_named,
+)
+from balsad.server.offline.db_file import open_view
+from balsad.server.offline.errors import OpsError
 
 
 class RosterSearch:
@@ -154,3 +169,155 @@ def _with_rebuilds(evidence: RosterEvidence) -> RosterEvidence:
         if data.is_exact and data.position.has_log and data.directory not in by_directory:
             by_directory[data.directory] = RebuildReading(data, read_rebuild_revision(data.host))
     return replace(evidence, rebuilds=list(by_directory.values()))
+
+
+# ---- where to look next
+#
+# A lead is a place at which a member may be, written as an incomplete `KnownMember`. The most precise kind comes first:
+#
+#   kind         from                                       example
+#   member       the newest member list, or the record      name="n1", with its ID and URLs
+#   endpoint     an endpoint that no member advertises      name="https://10.0.0.2:2379", for lack of a real name
+#   host name    `hosts` in the cluster file                name="n3", and nothing else
+#   configured   the settings on the endpoints' hosts       name="n4", with its peer URL
+
+
+def known_members(evidence: RosterEvidence) -> list[KnownMember]:
+    """List the members in the newest list found, and those that balsadm has last seen. One may appear twice."""
+    return [*newest_list(evidence).members, *evidence.record.members]
+
+
+def next_leads(
+    evidence: RosterEvidence,
+    *,
+    configured: Sequence[KnownMember],
+    visited: Sequence[KnownMember],
+    gone: Collection[str],
+) -> list[KnownMember]:
+    """Return the unvisited leads of the first kind that has any. `gone` has the names, IDs and hosts to leave out."""
+    members = known_members(evidence)
+    urls = [url for url in evidence.endpoints_without(members) if hostname_of(url) not in gone]
+    found_names = {member.name for member in members} | {data.host.name for data in evidence.data if data.is_exact}
+    kinds = [
+        members,
+        [_endpoint_as_lead(url) for url in urls],
+        [KnownMember(name=name) for name in evidence.host_names if name not in found_names],
+    ]
+    if not members:
+        # Those with client URLs are on the endpoints' hosts, which are leads already.
+        kinds.append([member for member in configured if not member.client_urls])
+
+    for leads in kinds:
+        if unvisited := _unvisited(leads, visited, gone):
+            return unvisited
+    return []
+
+
+def _unvisited(
+    leads: Sequence[KnownMember], visited: Sequence[KnownMember], gone: Collection[str]
+) -> list[KnownMember]:
+    """Select the leads that are new. Two with the same name and peer URLs are one place."""
+    visited_places = {(lead.name, lead.peer_urls) for lead in visited}
+    by_place = {}
+    for lead in leads:
+        place = (lead.name, lead.peer_urls)
+        is_gone = lead.name in gone or lead.id in gone
+        if is_gone or place in visited_places:
+            continue
+        by_place[place] = lead
+    return list(by_place.values())
+
+
+def _endpoint_as_lead(url: str) -> KnownMember:
+    """Make a lead whose name is the URL. Its peer URL only selects the host."""
+    return KnownMember(name=url, peer_urls=(f"//{address_of(url)}",), client_urls=(url,))
+
+
+# ---- reading one host
+
+
+@dataclass(frozen=True, slots=True)
+class ReadHost:
+    """The data directories to which a lead points; none if the host has none."""
+
+    data: Sequence[FoundData] = ()
+    installed_names: Mapping[str, str] = field(default_factory=dict)
+    """By member ID: the name of the data's owner, which the member lists may lack."""
+
+
+@dataclass(frozen=True, slots=True)
+class RunningPod:
+    """A member whose files cannot be read while it runs."""
+
+    host: MemberHost
+
+
+def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMember) -> ReadHost | RunningPod | Problem:
+    """Read the data directories to which a lead points, or return why that has failed. It can run in a thread."""
+    settings = session.connection.host_settings(lead.name)
+    installation = inspect_installation(replace(lead, name=lead.name or lead.id), settings)
+    if isinstance(installation.problem, HostUnreachable):
+        return installation.problem
+    # Without a confirmed data directory, take any whose name or port fits. It may be another cluster's.
+    is_exact = bool(installation.host.data_dir) or installation.installer.owns_files
+    try:
+        hosts = [installation.host_with_data()] if is_exact else find_any_data(lead.name, lead.peer_urls, settings)
+        positions = read_positions(hosts)
+    except FilesInUse:
+        return RunningPod(installation.host)
+    except Problem as problem:
+        return problem
+    if isinstance(installation.problem, PermissionMissing) and not hosts:
+        return installation.problem  # the data may be in the place that could not be read
+
+    data = [FoundData(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]
+    if is_exact:  # then there is exactly one directory
+        name = _installed_name(evidence, lead, installation)
+        if name and data[0].position.member_id:
+            return ReadHost(data, {data[0].member_id: name})
+    return ReadHost(data)
+
+
+def _installed_name(evidence: RosterEvidence, lead: KnownMember, installation: Installation) -> str | None:
+    """Return a member's name from the cluster file, or else from its settings."""
+    name = lead.name
+    if name not in evidence.host_names and installation.server is not None:
+        name = installation.server.name
+    name = supervisor_of(installation.host).resolve_name(name)
+    return None if name in evidence.endpoints else name  # the lead for an endpoint has only its URL as a name
+
+
+def read_rebuild_revision(host: MemberHost) -> int | Unknown | None:
+    """Return the revision at which balsadm has rebuilt this data; None if the directory records no rebuild."""
+    try:
+        origin = read_origin(host)
+    except Problem as problem:
+        return Unknown(problem.id)
+    if origin is None or origin.has_unreadable_record:
+        return Unknown("unreadable record")
+    return None if origin.record is None else origin.record.rebuilt_at
+
+
+def salvage_member_list(directories: Sequence[FoundData]) -> Membership:
+    """As the last resort, take the members from a damaged data directory."""
+    for data in directories:
+        if data.position.members:  # only its log is damaged
+            return Membership(members=only_named(data.position.members))
+    for data in directories:
+        has_files = bool(data.position.fingerprint)
+        if has_files and (members := _salvage_members(data.host)):
+            return Membership(members=members, source=data.host.name)
+    return Membership()
+
+
+def _salvage_members(host: MemberHost) -> tuple[KnownMember, ...]:
+    """Copy a data directory here, and return the members in what can be saved of it."""
+    with scratch_dir(os.environ, "restores") as directory:
+        copy, db_path = os.path.join(directory, "copy"), os.path.join(directory, "db")
+        try:
+            HostWork(host, "").fetch_data_dir(copy)
+            salvage(copy, os.path.join(directory, "work"), db_path)
+            with open_view(db_path) as view:
+                return only_named(stored_members(view).members)
+        except (Problem, OpsError):
+            return ()

@@ -4,15 +4,12 @@ The data that survives is the *kept* data. For example, the restore of a snapsho
 loses revisions 101 to 120. operations/engine/data_gate.py runs these steps:
 
 1. Estimate the loss from logs and a few sampled writes
-    kept_data                               the interface of an estimate
+    kept_data                               the interface of an estimate, and the count of lost writes
     kept_log, kept_snapshot, kept_cluster   one implementation for each kind of kept data
     kept_evidence                           reads the samples
     snapshot_mark                           summarizes a snapshot for the journal
-    loss_size                               counts the lost writes
-2. Compare all keys, where the estimate shows a loss or is uncertain
-    comparison_groups                       selects the members
-    lost_keys                               lists the keys that they lose
-    compared_kept                           corrects the estimate
+2. Compare all keys, unless something else proves that none is lost
+    lost_keys                               selects the members, lists their lost keys, and corrects the estimate
 3. State the result
     lost_writes                             what the plan prints, and the journal stores
 """

@@ -12,8 +12,7 @@ from dataclasses import dataclass
 
 from balsad.balsadm.survey.member_files.histories import Match, compare_logs, was_removed_by_quorum
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept
-from balsad.balsadm.survey.write_loss.loss_size import whole_history
+from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss
 
 

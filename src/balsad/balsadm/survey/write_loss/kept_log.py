@@ -20,8 +20,7 @@ from balsad.balsadm.survey.member_files.histories import (
     revisions_fit_indexes,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest
-from balsad.balsadm.survey.write_loss.loss_size import lost_entries, lost_revisions, whole_history
+from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_entries, lost_revisions, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 
 

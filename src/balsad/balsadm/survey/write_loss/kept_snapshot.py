@@ -21,8 +21,7 @@ from balsad.balsadm.survey.member_files.histories import (
     compare_logs,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest
-from balsad.balsadm.survey.write_loss.loss_size import lost_revisions, member_loss, whole_history
+from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_revisions, member_loss, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark, compare_auth, compare_leases
 

@@ -10,13 +10,14 @@ a member that was stopped yesterday has old values. So they are listed only if a
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass, replace
 
 from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
-from balsad.balsadm.survey.member_files.histories import Match
+from balsad.balsadm.survey.member_files.histories import Match, compare_logs, revisions_fit_indexes
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
+from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history, write_mark
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind
 
 
@@ -83,3 +84,187 @@ def predicts_lost_keys(estimate: Kept, position: DataPosition) -> bool:
 def is_proven_loss(loss: Loss | None) -> bool:
     """Whether an estimate has seen lost log entries or another history. A count of revisions may be only a bound."""
     return loss is not None and loss.kind in (LossKind.ENTRIES, LossKind.HISTORY)
+
+
+# ---- which members are compared
+#
+# A comparison transfers the data, so it is left out after another proof that no key is lost:
+#
+#   the member has no data
+#   it serves, and has the same hash as the kept data
+#   its log is a prefix of the kept one, and nothing else differs
+#
+# A sample that matches, or a similar revision, is no proof.
+#
+# For example, a restore discards three members whose logs agree, and end at the indexes 61, 60 and 60. The first has
+# all writes of the others. They form one *group*, of which only the first is read.
+
+
+def groups_to_compare(
+    estimate: Kept, positions: Sequence[DataPosition], serving: Sequence[DataPosition], *, hashes_differ: bool
+) -> list[list[DataPosition]]:
+    """Group the members that lose writes, or whose writes the kept data is not seen to have.
+
+    The first member of a group has the writes of the others, so only its keys are read.
+
+    `serving` have each served a linearizable read. `hashes_differ` says that HashKV has not shown them to be equal.
+    """
+    groups: list[list[DataPosition]] = []
+    # The newest log comes first, so that it leads its group. `_is_covered_by` relies on this order.
+    for position in sorted(positions, key=lambda position: position.end, reverse=True):
+        if not position.has_writes or estimate.is_source(position):
+            continue  # it has nothing to lose, or its data is the kept data
+        if hashes_differ:  # then no log shows which keys a member has
+            groups.append([position])
+        elif _needs_comparison(estimate, position, serving):
+            _add_to_group(position, groups)
+    return groups
+
+
+def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[DataPosition]) -> bool:
+    """Whether the estimate says that the member loses keys, or is uncertain about that."""
+    if predicts_lost_keys(estimate, position):
+        return True
+    if position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME:
+        return False  # its hash would show a difference
+    if position.is_reported:
+        return position in serving  # the files of a running pod cannot be read
+    return not estimate.is_conclusive(position)
+
+
+def _add_to_group(position: DataPosition, groups: list[list[DataPosition]]) -> None:
+    """Add a member to the first group that has all its lost writes, or else begin a new group."""
+    for group in groups:
+        if _is_covered_by(position, group[0]):
+            group.append(position)
+            return
+    groups.append([position])
+
+
+def _is_covered_by(position: DataPosition, later: DataPosition) -> bool:
+    """Whether the keys of `later` include everything that is lost with this member."""
+    has_intact_db = not later.db_reason
+    return has_intact_db and position.db_revision <= later.revision and _have_one_history(position, later)
+
+
+def _have_one_history(position: DataPosition, later: DataPosition) -> bool:
+    """Whether the logs of two members agree, and their revisions fit those logs."""
+    if position.is_reported and later.is_reported:  # running pods, which only report a status through the API
+        return (position.cluster_id, position.term) == (later.cluster_id, later.term)
+    return compare_logs(position, later) is Match.SAME and revisions_fit_indexes(position, later)
+
+
+# ---- the estimate, corrected by the keys
+#
+#   a member has the kept data's log, and yet 30 more keys   it has another history, so all its writes are lost
+#   a member's last requests have changed no key             the revisions that were estimated for them are not lost
+#
+# The keys are compared only once, for the plan. They say nothing about writes that the member accepts afterwards.
+
+
+@dataclass(frozen=True, slots=True)
+class ComparedKept(Kept):
+    """Wraps the uncorrected `estimate`, and answers the same questions. `losses` come from the comparisons."""
+
+    estimate: Kept
+    losses: Sequence[KeyLoss]
+
+    def _comparison_of(self, position: DataPosition) -> KeyLoss | None:
+        """Return the result for a member; None if its keys were not compared."""
+        return next((loss for loss in self.losses if position.name in loss.members), None)
+
+    def history(self, position: DataPosition) -> Match:
+        """Whether the member and the kept data are states of one history."""
+        compared, estimated = self._comparison_of(position), self.estimate.history(position)
+        if compared is None:
+            return estimated
+        if estimated is Match.DIFFERENT:  # a proof, which keys cannot overrule
+            return estimated
+        if compared.is_other_history:
+            return Match.DIFFERENT
+        if compared.may_be_deleted and compared.judgement is not Judgement.NOTHING:
+            return Match.UNKNOWN  # only the member has /jobs/0: that key is lost, or a client has deleted it
+        if (
+            compared.may_be_earlier_state
+            and _has_listed_keys(compared)
+            and self.estimate.may_have_left_behind(position)
+        ):
+            return Match.UNKNOWN  # a lost value that was overwritten looks like an earlier version of its key
+        if self._are_all_writes_accounted_for(position, compared):
+            return Match.SAME
+        return estimated
+
+    def _are_all_writes_accounted_for(self, position: DataPosition, compared: KeyLoss) -> bool:
+        """Whether the comparison has seen all of the member's writes, or the fate of its newer ones is known."""
+        if _is_unchanged_since(compared, position):
+            return True
+        are_stated_as_lost = self.estimate.lacks(position) is not None
+        will_be_kept = self.estimate.follows(position)
+        return are_stated_as_lost or will_be_kept
+
+    def lacks(self, position: DataPosition) -> Loss | None:
+        """Return the member's lost writes; None if none are known."""
+        compared, estimated = self._comparison_of(position), self.estimate.lacks(position)
+        if compared is None:
+            return estimated
+        if is_proven_loss(estimated):
+            return None if self._has_lost_no_key(position) else estimated
+        if compared.is_other_history:
+            return whole_history(position)
+        if _looks_like_earlier_state(position, compared):
+            return _without_revisions(estimated)
+        return estimated
+
+    def follows(self, position: DataPosition) -> bool:
+        """Whether the kept data will also get the writes that the member accepts from now on."""
+        compared = self._comparison_of(position)
+        if compared is not None and compared.is_other_history:
+            return False
+        return self.estimate.follows(position)
+
+    def covers_only_keys(self, position: DataPosition) -> bool:
+        """Whether `lacks` may omit changes to users, roles and leases. A lost entry without a key may be one."""
+        has_lost_other_entries = is_proven_loss(self.estimate.lacks(position)) and self._has_lost_no_key(position)
+        return has_lost_other_entries or self.estimate.covers_only_keys(position)
+
+    def _has_lost_no_key(self, position: DataPosition) -> bool:
+        """Whether the kept data has every key of a member of another history, exactly as it is."""
+        compared = self._comparison_of(position)
+        if compared is None or position.is_reported or self.estimate.history(position) is not Match.DIFFERENT:
+            return False
+        has_nothing = compared.judgement is Judgement.NOTHING and not _has_listed_keys(compared)
+        return has_nothing and _looks_like_earlier_state(position, compared)
+
+    # ---- the keys change none of these answers
+
+    def is_complete(self, positions: Sequence[DataPosition]) -> bool:
+        return self.estimate.is_complete(positions)
+
+    def can_compare(self, position: DataPosition) -> bool:
+        return self.estimate.can_compare(position)
+
+    def witnesses(self, positions: Sequence[DataPosition]) -> Sequence[DataPosition]:
+        return self.estimate.witnesses(positions)
+
+
+def _has_listed_keys(compared: KeyLoss) -> bool:
+    return compared.own.count + compared.conflicts.count > 0
+
+
+def _without_revisions(loss: Loss | None) -> Loss | None:
+    """Keep only the lost changes to users, roles and leases, about which keys say nothing."""
+    if loss is None:
+        return None
+    if loss.auth or loss.leases:
+        return replace(loss, kind=LossKind.NO_KEYS, count=0, first_revision=0)
+    return None
+
+
+def _looks_like_earlier_state(position: DataPosition, compared: KeyLoss) -> bool:
+    """Whether later writes to the kept data can explain each difference from the member as it is now."""
+    return compared.may_be_earlier_state and _is_unchanged_since(compared, position)
+
+
+def _is_unchanged_since(compared: KeyLoss, position: DataPosition) -> bool:
+    """Whether the member's last write is still the one that it had when its keys were compared."""
+    return write_mark(position) in compared.write_marks

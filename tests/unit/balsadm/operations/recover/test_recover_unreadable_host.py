@@ -12,7 +12,7 @@ from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.operations.recover.rebuild_hosts import HostFinder
 from balsad.balsadm.output.printer import RecordingOutput
-from balsad.balsadm.survey.member_search import roster_hosts
+from balsad.balsadm.survey.member_search import roster_search
 from balsad.balsadm.texts import Texts
 
 MEMBER = KnownMember(name="n1", id="1", peer_urls=("http://n1.invalid:2380",))
@@ -25,9 +25,9 @@ def test_an_unlisted_host_that_cannot_be_read_is_named_once(
     host = configured_host("n2", ["http://n2.invalid:2380"], {})
     denied = {failing_step: PermissionMissing(host, "/var/lib/etcd")}
     installation = Installation(host=host, problem=denied.get("inspection"))
-    monkeypatch.setattr(roster_hosts, "inspect_installation", Mock(return_value=installation))
-    monkeypatch.setattr(roster_hosts, "find_any_data", Mock(return_value=[]))
-    monkeypatch.setattr(roster_hosts, "read_positions", Mock(return_value=[], side_effect=denied.get("reading")))
+    monkeypatch.setattr(roster_search, "inspect_installation", Mock(return_value=installation))
+    monkeypatch.setattr(roster_search, "find_any_data", Mock(return_value=[]))
+    monkeypatch.setattr(roster_search, "read_positions", Mock(return_value=[], side_effect=denied.get("reading")))
     connection = Mock(endpoints=(), detected=None, cluster=Mock(settings={"hosts": {"n1": {}, "n2": {}}}))
     session = Mock(connection=connection, recorded=[Membership(members=(MEMBER,))], recorded_id="", other_urls=())
     output = RecordingOutput(Mock(), Texts("en"), command="recover quorum", session=session)
