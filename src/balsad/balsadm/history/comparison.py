@@ -26,7 +26,6 @@ deleted, then counts as an own key. So without a witness, the earlier side's own
 
 from __future__ import annotations
 
-import hashlib
 import struct
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -51,8 +50,13 @@ class Entry(NamedTuple):
 
 
 def pack_entry(create_revision: int, mod_revision: int, version: int, lease: int, value: bytes) -> bytes:
-    """The form in which a `KeySet` holds an `Entry`. The tuple would take four times the memory."""
-    return _ENTRY.pack(create_revision, mod_revision, version, bool(lease), hashlib.sha256(value).digest())
+    """The form in which a `KeySet` holds an `Entry`. The tuple would take four times the memory.
+
+    It is valid only in this process: `hash` is SipHash with a random key, and ten times as fast as SHA-256.
+    """
+    return _ENTRY.pack(
+        create_revision, mod_revision, version, bool(lease), hash(value).to_bytes(8, "little", signed=True)
+    )
 
 
 def _unpack(packed: bytes) -> Entry:

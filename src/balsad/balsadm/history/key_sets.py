@@ -10,7 +10,7 @@ from typing import Final
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, get_page, next_page_keys
+from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
 from balsad.balsadm.history.comparison import KeySet, pack_entry
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
@@ -26,6 +26,9 @@ from balsad.server.storage.bolt import View
 
 _ATTEMPTS: Final = 4
 """A compaction can overtake the revision that is being read."""
+_PAGE_KEYS_MAX: Final = 20_000
+_PAGE_BYTES: Final = 24 << 20
+"""Pages are large, because etcd counts all remaining keys for each of them."""
 
 
 def read_file_keys(path: str) -> KeySet:
@@ -118,7 +121,7 @@ async def _read_pages(client: Client, revision: int, *, serializable: bool) -> K
             advance(sum(len(kv.key) + len(kv.value) for kv in page.kvs))
             if not page.more:
                 return KeySet(revision, entries)
-            start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.kvs, PAGE_KEYS_MAX)
+            start, limit = page.kvs[-1].key + b"\0", next_page_keys(limit, page.kvs, _PAGE_KEYS_MAX, _PAGE_BYTES)
             page = await get_page(
                 client, start, b"\0", limit, revision=revision, serializable=serializable, timeout_s=CALL_S
             )
