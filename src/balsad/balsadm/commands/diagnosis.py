@@ -23,6 +23,7 @@ from balsad.balsadm.commands.shapes import (
     LOGGED,
     MEMBER,
     POINT,
+    POSSIBLE_LOSS,
     RESPONSIBLE,
     TARGET,
     TEXT,
@@ -62,6 +63,7 @@ def commands() -> list[Command]:
             result={
                 "checks": [str],
                 "not_checked": [str],
+                "possible_losses": [POSSIBLE_LOSS],
                 "situation": str,
                 "members": [str],
                 "unread": [{"source": str, "about": str, "reason": str}],

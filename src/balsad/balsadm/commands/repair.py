@@ -18,6 +18,7 @@ from balsad.balsadm.commands.flags import (
 from balsad.balsadm.commands.shapes import (
     COPY,
     LOST_WRITES,
+    POSSIBLE_LOSS,
     PUT_BACK,
     REBUILT,
     REPAIR,
@@ -61,6 +62,7 @@ def commands() -> list[Command]:
             result={
                 "situation": str,
                 "unverified": [str],
+                "possible_losses": [POSSIBLE_LOSS],
                 "plan": [str],
                 "steps": [{"command": str, "action": Maybe({}), "code": int, "result": {}}],
                 "copies": [COPY],

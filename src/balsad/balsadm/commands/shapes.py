@@ -160,14 +160,30 @@ COPY: Final = {
     "is_damaged": bool,
     "owner": str,
     "continued_by": str,
+    "judgement": Maybe(str),
     "keys": Maybe(int),
     "own_keys": Maybe(int),
     "prefixes": Maybe(_PREFIXES),
 }
 _KEY_LIST: Final = {"count": int, "summary": str, "names": [str]}
+POSSIBLE_LOSS: Final = {
+    "name": str,
+    "kind": str,
+    "revision": int,
+    "is_damaged": bool,
+    "keys": _KEY_LIST,
+    "command": str,
+}
 LOST_WRITES: Final = {
     "keys": [
-        {"members": [str], "own": _KEY_LIST, "conflicts": _KEY_LIST, "deleted": _KEY_LIST, "may_be_deleted": bool}
+        {
+            "members": [str],
+            "own": _KEY_LIST,
+            "conflicts": _KEY_LIST,
+            "deleted": _KEY_LIST,
+            "may_be_deleted": bool,
+            "judgement": Maybe(str),
+        }
     ],
     "state": str,
     "count": int,

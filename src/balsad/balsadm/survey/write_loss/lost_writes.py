@@ -155,7 +155,7 @@ class KeyLoss:
             "members": list(self.members),
             **lists,
             "may_be_deleted": self.may_be_deleted,
-            "judgement": self.judgement,
+            **({} if self.judgement is None else {"judgement": self.judgement.value}),
         }
 
 
