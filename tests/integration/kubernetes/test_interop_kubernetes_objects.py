@@ -6,6 +6,7 @@ KUBERNETES_ON=3.6 keeps the objects in the real etcd of that release line instea
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,10 +16,17 @@ import pytest
 
 from balsad.client import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.forks import forked
 from tests.kit.balsadm.kubernetes import Kubernetes, running
 from tests.kit.processes.servers import balsad, newest, start
 
 OBJECTS = Path(__file__).with_name("kubernetes_objects.yaml")
+CONTROLLERS = (
+    "statefulset-controller",
+    "persistentvolume-binder-controller",
+    "persistentvolumeclaim-protection-controller",
+    "persistentvolume-protection-controller",
+)
 INTERNAL = ("RangeAllocation",)
 """What the API server keeps for itself."""
 
@@ -60,7 +68,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     line = os.environ.get("KUBERNETES_ON")
     with (
         start(newest(line) if line else balsad(), directory / "data") as member,
-        running(directory, member.client_url) as kubernetes,
+        running(directory, member.client_url, controllers=CONTROLLERS) as kubernetes,
     ):
         kubernetes.kubectl("apply", "-f", str(OBJECTS))
         # What the API server fills in as it reads is stored with the next change.
@@ -136,3 +144,67 @@ def test_a_namespace_that_waits_for_a_finalizer_is_freed(cluster: Cluster, flags
 
     kubernetes.wait("namespace", name, gone=True)
     assert cluster.content(name) == {}
+
+
+def create_database(kubernetes: Kubernetes) -> None:
+    """A custom resource that owns a StatefulSet that owns a bound claim, and 100 Secrets."""
+
+    def described(api_version, kind, name, owners=(), **spec):
+        metadata = {"name": name, "ownerReferences": owners}
+        return json.dumps({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
+
+    def create(*documents):
+        kubernetes.kubectl("create", "-n", "shop", "--validate=false", "-f", "-", text="".join(documents))
+
+    create(described("v1", "Namespace", "shop"), described("example.com/v1", "Widget", "db"))
+    uid = kubernetes.get("widget", "db", "-n", "shop")["metadata"]["uid"]
+    owners = [{"apiVersion": "example.com/v1", "kind": "Widget", "name": "db", "uid": uid}]
+    storage, size = {"accessModes": ["ReadWriteOnce"], "storageClassName": "shop"}, {"storage": "1Gi"}
+    workload = {
+        "persistentVolumeClaimRetentionPolicy": {"whenDeleted": "Delete"},
+        "selector": {"matchLabels": {"app": "db"}},
+        "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": [{"name": "db", "image": "db"}]}},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {**storage, "resources": {"requests": size}}}],
+    }
+    create(
+        described("v1", "PersistentVolume", "shop", **storage, capacity=size, hostPath={"path": "/nonexistent"}),
+        described("apps/v1", "StatefulSet", "db", owners, **workload),
+        *(described("v1", "Secret", f"s{number}", owners) for number in range(100)),
+    )
+    kubernetes.wait("pvc", "data-db-0", "-n", "shop")
+    kubernetes.kubectl("wait", "--for=jsonpath={.metadata.ownerReferences}", "pvc/data-db-0", "-n", "shop")
+
+
+def bound_database(kubernetes: Kubernetes) -> dict[str, Any]:
+    """The owners of each object by its UID, once the volume is bound."""
+    bound = "--for=jsonpath={.status.phase}=Bound"
+    kubernetes.kubectl("wait", bound, "pv/shop", "pvc/data-db-0", "-n", "shop", "--timeout=100s")
+    objects = [*kubernetes.get("widgets,sts,pvc,secrets", "-n", "shop")["items"], kubernetes.get("pv", "shop")]
+    assert not any("deletionTimestamp" in item["metadata"] for item in objects)
+    return {item["metadata"]["uid"]: item["metadata"].get("ownerReferences") for item in objects}
+
+
+def test_owned_objects_outlive_an_undo_and_a_merge(cluster: Cluster, tmp_path: Path) -> None:
+    kubernetes, copy = cluster.kubernetes, tmp_path / "copy.db"
+    create_database(kubernetes)
+    before, values = bound_database(kubernetes), cluster.content("shop")
+    assert len(before) == 104
+    kubernetes.kubectl("delete", "namespace", "shop")
+
+    cluster.k8s("undo", "namespace", "shop", "--yes")
+
+    assert bound_database(kubernetes) == before
+
+    # The namespace stays, so controllers can create objects in it. The garbage collector remembers these owners.
+    kubernetes.kubectl("delete", "--raw", "/api/v1/namespaces/shop/secrets")
+    kubernetes.kubectl("delete", "widget/db", "pv/shop", "-n", "shop")
+    kubernetes.wait("pvc", "data-db-0", "-n", "shop", gone=True)
+    kubernetes.kubectl("create", "configmap", "last-shared-write", "-n", "shop")
+    with forked(cluster.etcd, copy) as other:
+        for key, value in values.items():
+            other.put(key, value)
+
+    merged = balsadm("restore", copy, "--merge", "--prefix=/registry/", "--yes", "--endpoints", cluster.etcd)
+
+    assert merged.code == 0, merged.out + merged.error
+    assert bound_database(kubernetes) == before

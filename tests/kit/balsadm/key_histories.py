@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.history.comparison import KeySet, pack_entry
+from dataclasses import replace
+
+from balsad.balsadm.history.comparison import KeySet, Past, pack_entry
 from balsad.server.mvcc import NoLeases, Store
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
@@ -68,3 +70,13 @@ class History:
             for key, kv in self.values().items()
         }
         return KeySet(self.store.current_revision, entries)
+
+    def file_keys(self) -> KeySet:
+        """With the versions that are not compacted, as they are read from a db file."""
+        past = Past(self.store.compact_revision)
+        for row, value in self.backend.buckets[schema.KEY].items():
+            if value:
+                kv, (revision, _, is_deletion) = KeyValue.FromString(value), schema.decode_revision(row)
+                packed = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
+                past.add(revision, kv.key, None if is_deletion else packed)
+        return replace(self.keys(), past=past)

@@ -10,7 +10,7 @@ import json
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -80,7 +80,7 @@ class Kubernetes:
 
 
 @contextmanager
-def running(folder: Path, etcd_url: str, *flags: str) -> Iterator[Kubernetes]:
+def running(folder: Path, etcd_url: str, *flags: str, controllers: Sequence[str] = ()) -> Iterator[Kubernetes]:
     """An API server on loopback and the controllers that finish deletions. `flags` override the server's."""
     server, manager = find("kube-apiserver"), find("kube-controller-manager")
     key, public = folder / "accounts.key", folder / "accounts.pub"
@@ -122,13 +122,13 @@ def running(folder: Path, etcd_url: str, *flags: str) -> Iterator[Kubernetes]:
             interval_s=0.2,
             process=api,
         )
-        controllers = "--controllers=namespace-controller,garbage-collector-controller"
+        enabled = ",".join(("namespace-controller", "garbage-collector-controller", *controllers))
         serve(
             "manager",
             manager,
             f"--kubeconfig={kubernetes.config}",
             "--secure-port=0",
             "--leader-elect=false",
-            controllers,
+            f"--controllers={enabled}",
         )
         yield kubernetes

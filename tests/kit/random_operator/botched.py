@@ -307,8 +307,8 @@ class BotchedRepair:
 
     def _check_merge(self, plan, members):
         stated = {key for key in (*plan["missing"], *plan["changed"]) if key.startswith(PREFIX)}
-        self._announced.update(plan["conflicts"])
         self._merged |= stated
+        self._announced.update(plan["conflicts"], plan["undecided"])
         changed = {name: state.rows for name, state in self._members().items() if state.rows != members[name].rows}
         assert changed or not stated, f"the merge has not written {summarize(stated)}"
         for name, rows in list(changed.items())[:1]:

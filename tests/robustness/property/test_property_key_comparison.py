@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.merge import plan_merge
 from tests.kit.balsadm.key_histories import History
 
 pytestmark = pytest.mark.long
@@ -86,3 +87,56 @@ def test_an_entry_that_both_sides_write_alike_after_the_fork_hides_no_key():
 
         assert result.is_forked, seed
         assert sum(key.startswith(b"/theirs/") for key in result.theirs.own) == count, seed
+
+
+def repeated_deployment(random, key_count):
+    """After a restore, clients repeat their writes, but the first and some others with another value."""
+    past = History().create("/app/", key_count)
+    copy, cluster = past.fork(), past.fork()
+    keys = random.sample(sorted(past.values()), 4)
+    for number, key in enumerate(keys[: random.randrange(4)]):
+        value = random.randbytes(8)
+        copy.write({key: value})
+        cluster.write({key: value if number and random.random() < 0.7 else random.randbytes(8)})
+    for _ in range(random.randrange(1, 6)):
+        copy.write({random.choice([*keys, b"/orders/1"]): random.randbytes(8)})
+    return copy, cluster
+
+
+@pytest.mark.parametrize("key_count", [5, 30])
+def test_with_its_history_a_copy_gives_exactly_the_keys_that_only_it_has_written(key_count):
+    for seed in SEEDS:
+        copy, cluster = repeated_deployment(Random(seed), key_count)
+        ours, theirs = cluster.keys(), copy.file_keys()
+
+        plan = plan_merge(ours, theirs, compare(ours, theirs))
+
+        assert plan.guards.keys() == copy.touched - cluster.touched, seed
+        assert not plan.estimated and not plan.undecided, seed
+
+
+def test_without_its_history_each_replacement_is_called_an_estimate_and_no_conflict_is_invented():
+    for seed in SEEDS:
+        copy, cluster = repeated_deployment(Random(seed), 5)
+        ours, theirs = cluster.keys(), copy.compact().file_keys()
+
+        plan = plan_merge(ours, theirs, compare(ours, theirs))
+
+        assert plan.estimated == plan.changed, seed
+        assert set(plan.conflicts) <= cluster.touched, seed
+        assert copy.touched - cluster.touched <= {*plan.guards, *plan.undecided}, seed
+
+
+def test_a_key_with_more_versions_than_revisions_since_proves_two_histories():
+    for count in range(2, 9):
+        random, past = Random(count), History().create("/app/", 5)
+        cluster = past.fork().create("/new/", count).write({b"/app/0": b"newer"}).write({b"/version": b"2"})
+        copy = past.fork()
+        for _ in range(count + 1):
+            copy.write({b"/app/0": random.randbytes(8)})
+        copy.write({b"/version": b"2"}).write({b"/app/0": b"older"})
+
+        result = compare(cluster.keys(), copy.keys())
+
+        assert result.is_forked, count
+        assert b"/app/0" in result.conflicts, count

@@ -75,6 +75,8 @@ def _k8s() -> list[Command]:
                 "backup": str,
                 "missing": int,
                 "leased": int,
+                "owners_unchecked": int,
+                "commands": [str],
                 "plan": [str],
                 "changed_meanwhile": [TEXT],
             },

@@ -35,6 +35,7 @@ _MERGED: Final = {
     "merge": {
         "common_revision": int,
         **{kind: [TEXT] for kind in ("missing", "changed", "conflicts", "deletions", "leased")},
+        **{kind: [TEXT] for kind in ("estimated", "undecided", "absent")},
         "users": Maybe([str]),
         "roles": Maybe([str]),
     },

@@ -216,7 +216,7 @@ KEY_VERSION: Final = {
     "value": Maybe(TEXT),
 }
 COUNTS: Final = {"missing": int, "changed": int, "added": int, "leased": int}
-PUT_BACK: Final = {**COUNTS, "plan": [str], "changed_meanwhile": [TEXT]}
+PUT_BACK: Final = {**COUNTS, "plan": [str], "changed_meanwhile": [TEXT], "owners_unchecked": int, "commands": [str]}
 DIFFERENCES: Final = {"added": int, "changed": int, "deleted": int, "keys": [{"key": TEXT, "state": str}]}
 DIFFS: Final = {"diffs": [{"member": str, "diff": str}]}
 REBUILT: Final = {

@@ -1,6 +1,7 @@
 """The comparison of two copies of the data by all their keys. It is pure; key_sets.py reads its input.
 
-A compaction keeps each key's `create_revision`, `mod_revision`, `version` and value, so nothing else is used.
+A compaction keeps each key's `create_revision`, `mod_revision`, `version` and value, so those always suffice. The
+versions that a file has not compacted (`Past`) are further evidence of what was shared, and of what was not.
 
 Has one side continued the other? Let `a` be the revision of the earlier side. A key of the later side that breaks its
 row is a *witness* of two histories:
@@ -27,8 +28,10 @@ deleted, then counts as an own key. So without a witness, the earlier side's own
 from __future__ import annotations
 
 import struct
+from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Final, NamedTuple, TypeVar
 
 from balsad.balsadm.history.merge_marker import marked_revision
@@ -69,6 +72,31 @@ def kubernetes_roots(keys: Iterable[bytes]) -> tuple[str, ...]:
     return tuple(sorted(root.decode(errors="replace") for root in roots))
 
 
+class Past:
+    """All writes that a db file has not compacted, in 16 bytes each. It is valid only within one process."""
+
+    def __init__(self, compacted: int) -> None:
+        self.compacted = compacted
+        self._revisions = array("q")
+        self._hashes = array("q")
+
+    def add(self, revision: int, key: bytes, packed: bytes | None) -> None:
+        """`packed` is None for a deletion."""
+        self._revisions.append(revision)
+        self._hashes.append(hash((key, packed)))
+
+    def find(self, entries: Mapping[bytes, bytes]) -> set[bytes]:
+        """The keys of those entries that the file has had."""
+        keys = {hash(item): item[0] for item in entries.items()}
+        return {keys[found] for found in self._hashes if found in keys}
+
+    def first_unshared(self, entries: Mapping[bytes, bytes]) -> int | None:
+        """The first revision of these entries at which the file has written something else."""
+        revisions = {_unpack(entries[key]).mod_revision for key in entries.keys() - self.find(entries)}
+        # A revision without any row proves nothing: the file may be damaged.
+        return min((at for at in revisions.intersection(self._revisions) if at > self.compacted), default=None)
+
+
 @dataclass(frozen=True, slots=True)
 class KeySet:
     """All keys of a cluster or a copy at one revision."""
@@ -80,6 +108,7 @@ class KeySet:
     """None if they could not be read, as for `roles` and `leases`."""
     roles: frozenset[str] | None = None
     leases: frozenset[int] | None = None
+    past: Past | None = field(default=None, compare=False, repr=False)
 
     def entry(self, key: bytes) -> Entry | None:
         packed = self.entries.get(key)
@@ -130,6 +159,8 @@ class Comparison:
     theirs: Side
     common: int | None
     """The histories parted at or after this revision. None if no key shows a common history."""
+    shared_at_most: int | None = None
+    """No later revision is shared. Between it and `common`, a conflict may be the change of one side only."""
     conflicts: Sequence[bytes] = ()
     shares_v2_keys: bool = False
     leased: frozenset[bytes] = frozenset()
@@ -146,9 +177,15 @@ class Comparison:
         return not (self.ours.may_be_earlier_state or self.theirs.may_be_earlier_state)
 
 
-def compare(ours: KeySet, theirs: KeySet) -> Comparison:
-    """Compare all keys. `ours` is the cluster, or the data that is kept."""
-    common = _common_revision(ours, theirs)
+def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Comparison:
+    """Compare all keys. `ours` is the cluster, or the data that is kept.
+
+    `unshared` has revisions at which the two are already known to differ.
+    """
+    once_identical, refuted = _search_pasts(ours, theirs)
+    bounds = [revision - 1 for revision in (*unshared, *refuted)]
+    limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
+    common = _common_revision(ours, theirs, limit, once_identical)
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
@@ -157,7 +194,12 @@ def compare(ours: KeySet, theirs: KeySet) -> Comparison:
         if all(entry is None or entry.is_leased for entry in (ours.entry(key), theirs.entry(key))):
             leased.add(key)
     return Comparison(
-        ours=our_side, theirs=their_side, common=common, conflicts=sorted(conflicts), leased=frozenset(leased)
+        ours=our_side,
+        theirs=their_side,
+        common=common,
+        shared_at_most=limit,
+        conflicts=sorted(conflicts),
+        leased=frozenset(leased),
     )
 
 
@@ -215,20 +257,36 @@ def _can_follow(new: Entry, old: Entry | None, revision: int) -> bool:
 # ---- where the histories parted
 
 
-def _common_revision(ours: KeySet, theirs: KeySet) -> int | None:
+def _search_pasts(ours: KeySet, theirs: KeySet) -> tuple[list[int], list[int]]:
+    """The revisions of the differing entries that the other side once had, and of the first that it never had."""
+    once_identical, refuted = [], []
+    for side, other in ((ours, theirs), (theirs, ours)):
+        if other.past is None:
+            continue
+        entries = {key: packed for key, packed in side.entries.items() if packed != other.entries.get(key)}
+        for entry in (_unpack(entries[key]) for key in other.past.find(entries)):
+            # The first heartbeats after an empty start are alike in any two clusters.
+            follows_other_keys = entry.mod_revision > entry.version + 1
+            if follows_other_keys:
+                once_identical.append(entry.mod_revision)
+        if (revision := other.past.first_unshared(entries)) is not None:
+            refuted.append(revision)
+    return once_identical, refuted
+
+
+def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: Iterable[int]) -> int | None:
     """The revision of the last identical entry that is not a coincidence.
 
     Two sides can write an identical entry after they have parted. The reverse happens too: a shared transaction looks
     like two different ones once each side has deleted another of its keys. The result assumes the fewest such events.
     """
-    limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs)])
     disagreeing = _unmatched_revisions(ours, theirs) & _unmatched_revisions(theirs, ours)
     undisputed = min(limit, min(disagreeing, default=limit))
     common, agreeing = None, set()
-    for key, packed in ours.entries.items():
-        if packed != theirs.entries.get(key):
-            continue
-        revision = _unpack(packed).mod_revision
+    identical = (
+        _unpack(packed).mod_revision for key, packed in ours.entries.items() if packed == theirs.entries.get(key)
+    )
+    for revision in chain(identical, once_identical):
         if revision >= undisputed:
             agreeing.add(revision)
         elif common is None or revision > common:

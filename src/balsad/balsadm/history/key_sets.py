@@ -11,13 +11,13 @@ from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, get_page, next_page_keys
-from balsad.balsadm.history.comparison import KeySet, pack_entry
+from balsad.balsadm.history.comparison import KeySet, Past, pack_entry
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.output.progress import stage
 from balsad.client.client import Client
 from balsad.errors import CompactedError, PermissionDeniedError, UserEmptyError
-from balsad.server.offline.db_file import open_view, store_revision
+from balsad.server.offline.db_file import compacted_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -43,7 +43,7 @@ def read_file_keys(path: str) -> KeySet:
 
 def _read_view(view: View) -> KeySet:
     entries: dict[bytes, bytes] = {}
-    last_write = 1
+    last_write, past = 1, Past(compacted_revision(view))
     for data, at, key_sizes, value_sizes in view.stretches(schema.KEY):
         for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
             row, at = data[at : at + key_size], at + key_size + value_size
@@ -55,6 +55,7 @@ def _read_view(view: View) -> KeySet:
                 entries.pop(kv.key, None)
             else:
                 entries[kv.key] = pack_entry(kv.create_revision, kv.mod_revision, kv.version, kv.lease, kv.value)
+            past.add(last_write, kv.key, entries.get(kv.key))
 
     def keys_of(bucket: bytes) -> list[bytes]:
         return [bytes(key) for key, _ in FileBuckets("", view).scan(bucket, b"", None)]
@@ -65,6 +66,7 @@ def _read_view(view: View) -> KeySet:
         users=frozenset(name.decode(errors="replace") for name in keys_of(schema.AUTH_USERS)),
         roles=frozenset(name.decode(errors="replace") for name in keys_of(schema.AUTH_ROLES)),
         leases=frozenset(int.from_bytes(lease, signed=True) for lease in keys_of(schema.LEASE)),
+        past=past,
     )
 
 

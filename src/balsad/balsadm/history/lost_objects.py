@@ -58,7 +58,11 @@ def find_lost_objects(copy: Side) -> LostObjects | None:
     """Describe the copy's side of a comparison. None if it is not Kubernetes' data."""
     if not copy.kubernetes_roots:
         return None
-    root = copy.kubernetes_roots[0]
+    absent = set(copy.own).difference(copy.leased, copy.rewritten)
+    return describe_objects(copy.kubernetes_roots[0], absent, copy.rewritten)
+
+
+def describe_objects(root: str, absent: set[bytes], rewritten: Iterable[bytes]) -> LostObjects:
     layout = ObjectLayout((root,))
 
     def users_objects(keys: Iterable[bytes]) -> list[str]:
@@ -66,9 +70,8 @@ def find_lost_objects(copy: Side) -> LostObjects | None:
         chosen.sort(key=lambda key: (layout.directory(key) not in _NAMED_FIRST, b"/kube-system/" in key, key))
         return [key.decode(errors="replace") for key in chosen]
 
-    absent = set(copy.own).difference(copy.leased, copy.rewritten)
     missing = users_objects(key for key in absent if absent.isdisjoint(layout.parents(key)))
-    changed = users_objects(copy.rewritten)
+    changed = users_objects(rewritten)
     return LostObjects(
         root=root,
         missing=tuple(missing[:_NAMED_MAX]),

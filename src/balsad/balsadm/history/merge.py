@@ -6,6 +6,9 @@ A merge writes the copy's own keys (comparison.py), except:
     a key that the cluster is seen to have deleted              a conflict
     an existing Kubernetes object that the copy was deleting    Kubernetes would complete the deletion
     an object whose namespace or definition will not exist      a conflict
+
+It replaces a value only if the copy once had the cluster's version. If the copy has compacted that revision, the
+estimate of the shared history decides. A version that is neither seen to be shared nor to be new is *undecided*.
 """
 
 from __future__ import annotations
@@ -23,9 +26,22 @@ class MergePlan:
 
     guards: dict[bytes, int]
     """The keys to write, each with the `mod_revision` that it must still have; 0 if it must be absent."""
+    estimated: Sequence[bytes]
+    """Those of them whose value is replaced by the estimate."""
     conflicts: Sequence[bytes]
+    undecided: Sequence[bytes]
+    absent: Sequence[bytes]
+    """The keys without a lease that only the copy has, and that stay out. Some are conflicts too."""
     deletions: Sequence[bytes]
     leased: Sequence[bytes]
+
+    @property
+    def missing(self) -> list[bytes]:
+        return [key for key, guard in self.guards.items() if not guard]
+
+    @property
+    def changed(self) -> list[bytes]:
+        return [key for key, guard in self.guards.items() if guard]
 
 
 def plan_merge(
@@ -42,25 +58,51 @@ def plan_merge(
     def selected(keys: Iterable[bytes]) -> list[bytes]:
         return [key for key in keys if key.startswith(prefix)]
 
-    conflicts, deletions = selected(comparison.conflicts), selected(comparison.theirs.deleted)
-    leased, guards = set(selected(comparison.theirs.leased)), {}
-    for key in selected(comparison.theirs.own):
-        if key in leased:
-            continue
+    conflicts, undecided, deletions = [], [], selected(comparison.theirs.deleted)
+    for key in selected(comparison.conflicts):
+        current = cluster.entry(key)
+        if current is None or current.mod_revision > (comparison.shared_at_most or 0):
+            conflicts.append(key)
+        elif key in copy.entries:
+            undecided.append(key)
+        else:
+            deletions.append(key)
+
+    leased = set(selected(comparison.theirs.leased))
+    own = [key for key in selected(comparison.theirs.own) if key not in leased]
+    existing = {key: cluster.entries[key] for key in own if key in cluster.entries}
+    proven = copy.past.find(existing) if copy.past else set()
+    guards = {}
+    for key in own:
         current = cluster.entry(key)
         if key in deleted_since:
             conflicts.append(key)
-        elif current is not None and key in terminating:
+        elif current is None:
+            guards[key] = 0
+        elif key in terminating:
             deletions.append(key)
+        elif key in proven or copy.past is None or current.mod_revision < copy.past.compacted:
+            guards[key] = current.mod_revision
         else:
-            guards[key] = 0 if current is None else current.mod_revision
+            undecided.append(key)
 
-    def stays_missing(parent: bytes) -> bool:
-        return parent in copy.entries and parent not in cluster.entries and parent not in guards
+    def stays_missing(key: bytes) -> bool:
+        return key in copy.entries and key not in cluster.entries and key not in guards
 
     layout = ObjectLayout.of(copy)
     for key in list(guards):
         if any(map(stays_missing, layout.parents(key))):
             conflicts.append(key)
             del guards[key]
-    return MergePlan(guards=guards, conflicts=sorted(conflicts), deletions=sorted(deletions), leased=sorted(leased))
+
+    absent = set(filter(stays_missing, selected(copy.entries)))
+    leased.update(key for key in absent if (entry := copy.entry(key)) and entry.is_leased)
+    return MergePlan(
+        guards=guards,
+        estimated=[key for key, guard in guards.items() if guard and key not in proven],
+        conflicts=sorted(conflicts),
+        undecided=sorted(undecided),
+        absent=sorted(absent - leased),
+        deletions=sorted(deletions),
+        leased=sorted(leased),
+    )

@@ -1,8 +1,7 @@
-"""Which keys are Kubernetes objects, and the order in which `k8s undo` and a merge restore them. It is pure."""
+"""Which keys are Kubernetes objects, and of which kind. It is pure."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
 from dataclasses import dataclass
 from typing import Final
 
@@ -11,9 +10,10 @@ from balsad.balsadm.history.objects import ROOT, directory_of
 
 CLAIMS: Final = "persistentvolumeclaims"
 VOLUMES: Final = "persistentvolumes"
+STATEFULSETS: Final = "statefulsets"
 NAMESPACES: Final = "namespaces"
 _DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
-_MAINTAINED: Final = frozenset(
+MAINTAINED: Final = frozenset(
     {
         "pods",
         "replicasets",
@@ -51,7 +51,7 @@ class ObjectLayout:
 
     def is_maintained(self, key: bytes) -> bool:
         """Whether Kubernetes itself creates and replaces the objects of this kind."""
-        return self.directory(key) in _MAINTAINED
+        return self.directory(key) in MAINTAINED
 
     def parents(self, key: bytes) -> list[bytes]:
         """The keys that an object's namespace and the definition of its kind would have."""
@@ -64,30 +64,16 @@ class ObjectLayout:
 
     def related_key(self, key: bytes, *names: str) -> bytes:
         """The key of another object of the same API server, from its directory, any namespace, and its name."""
+        return "/".join((self.root_of(key), *filter(None, names))).encode()
+
+    def place(self, key: bytes) -> tuple[str, str]:
+        """The namespace of an object, which may be empty, and its name."""
+        return directory_of(key.decode(errors="replace"), self.root_of(key))[1:]
+
+    def root_of(self, key: bytes) -> str:
         root = self._root(key.decode(errors="replace"))
         assert root is not None, "the key is an object's"
-        return "/".join((root, *names)).encode()
-
-    def write_order(self, keys: Iterable[bytes], missing: Container[bytes]) -> list[list[bytes]]:
-        """The objects among `keys`, in the groups in which they are restored. The cluster lacks those in `missing`.
-
-        1. Definitions and existing namespaces. A terminating one would have its contents deleted again.
-        2. Their contents.
-        3. Volumes. Kubernetes reclaims one whose claim does not exist.
-        4. Missing namespaces. Until one exists, no controller can create an object in it before the old one is back.
-        """
-        parents, contents, volumes, new_namespaces = [], [], [], []
-        for key in keys:
-            directory = self.directory(key)
-            if directory == NAMESPACES and key in missing:
-                new_namespaces.append(key)
-            elif directory in (NAMESPACES, _DEFINITIONS):
-                parents.append(key)
-            elif directory == VOLUMES:
-                volumes.append(key)
-            elif directory is not None:
-                contents.append(key)
-        return [parents, contents, volumes, new_namespaces]
+        return root
 
     def _root(self, key: str) -> str | None:
         return next((root for root in self.roots if key.startswith(f"{root}/")), None)

@@ -10,19 +10,28 @@ from collections.abc import AsyncIterable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.problem import PARTLY, Problem
+from balsad.balsadm.cluster.paging import is_too_large
 from balsad.balsadm.history.changes import Difference
 from balsad.client import Client, compare, delete_request, put_request
 from balsad.client.loops import sleep
-from balsad.client.messages import DeleteRangeRequest, PutRequest
-from balsad.errors import LeaseNotFoundError, NoSpaceError, PermissionDeniedError, RequestTooLargeError, TooManyOpsError
+from balsad.client.messages import Compare, DeleteRangeRequest, PutRequest
+from balsad.errors import (
+    LeaseNotFoundError,
+    NoSpaceError,
+    PermissionDeniedError,
+    RequestError,
+    RequestTooLargeError,
+    TooManyOpsError,
+)
 
 CALL_S: Final = 30.0
 TXN_OPS: Final = 128
 """The default limit of a server for one transaction (--max-txn-ops)."""
 TXN_BYTES: Final = 1 << 20
 """Below the 1.5 MiB that a request may have (--max-request-bytes)."""
-_CONCURRENT_WRITES: Final = 64
-_WRITES_PER_S: Final = 2000
+CONCURRENT_WRITES: Final = 64
+WRITES_PER_S: Final = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +44,20 @@ class KeyWrite:
 
     @property
     def size(self) -> int:
-        return 2 * len(self.key) + (len(self.request.value) if isinstance(self.request, PutRequest) else 0)
+        return 2 * len(self.key) + len(self.value)
+
+    @property
+    def is_deletion(self) -> bool:
+        return not isinstance(self.request, PutRequest)
+
+    @property
+    def value(self) -> bytes:
+        """Empty for a deletion."""
+        return self.request.value if isinstance(self.request, PutRequest) else b""
+
+    def with_value(self, value: bytes) -> KeyWrite:
+        assert isinstance(self.request, PutRequest)
+        return KeyWrite(self.key, self.guard, put_request(self.key, value, lease=self.request.lease))
 
 
 @dataclass(slots=True)
@@ -105,8 +127,8 @@ async def write_singly(client: Client, steps: Sequence[KeyWrite]) -> list[bytes]
     A Kubernetes watcher that resumes within a revision misses its other events (kubernetes#110210).
     """
     loop, conflicts = client.loop, list[bytes]()
-    for group in batches(steps, _CONCURRENT_WRITES):
-        due = loop.time() + len(group) / _WRITES_PER_S
+    for group in batches(steps, CONCURRENT_WRITES):
+        due = loop.time() + len(group) / WRITES_PER_S
         for task in [loop.create_task(_write_one(client, step)) for step in group]:
             conflicts += await task
         await sleep(loop, max(0.0, due - loop.time()))
@@ -127,18 +149,33 @@ async def _write_one(client: Client, step: KeyWrite) -> list[bytes]:
     return []
 
 
-async def _write(client: Client, batch: Sequence[KeyWrite]) -> list[bytes]:
-    """Write a batch, splitting it in halves if it fails as a whole; returns the keys that had changed."""
-    guards = [compare(step.key, "mod_revision", "=", step.guard) for step in batch]
+async def try_transaction(client: Client, batch: Sequence[KeyWrite], conditions: Sequence[Compare] = ()) -> bool:
+    """Write all steps or none. False if a condition fails, a lease has ended, or the server takes fewer at once.
+
+    Raises Problem for a single value that is too large.
+    """
+    guards = [*(compare(step.key, "mod_revision", "=", step.guard) for step in batch), *conditions]
     try:
-        done = (await client.kv.txn(guards, [step.request for step in batch], timeout=CALL_S)).succeeded
-    except (TooManyOpsError, RequestTooLargeError):
+        return (await client.kv.txn(guards, [step.request for step in batch], timeout=CALL_S)).succeeded
+    except LeaseNotFoundError:
+        return False
+    except TooManyOpsError:
         if len(batch) == 1:
             raise
-        done = False
-    except LeaseNotFoundError:
-        done = False
-    if done:
+    except RequestError as error:
+        # Far above its limit, etcd leaves the refusal to gRPC.
+        if not (isinstance(error, RequestTooLargeError) or is_too_large(error)):
+            raise
+        if len(batch) == 1:
+            key = batch[0].key.decode(errors="backslashreplace")
+            command = f"balsadm restart --set max-request-bytes={batch[0].size + TXN_BYTES}"
+            raise Problem("value-too-large", code=PARTLY, key=key, command=command).suggest(command) from error
+    return False
+
+
+async def _write(client: Client, batch: Sequence[KeyWrite]) -> list[bytes]:
+    """Write a batch, splitting it in halves if it fails as a whole; returns the keys that had changed."""
+    if await try_transaction(client, batch):
         return []
     if len(batch) == 1:
         return [batch[0].key]

@@ -6,7 +6,8 @@
     fields.py      numbers, types and names of all fields; `fields.json.gz` is made by tools/kubernetes
     served.py      what the API server changes on the way to its clients
     yaml_text.py   the same as `kubectl get -o yaml` writes it
-    finalizers.py  finalizers are cut out of the bytes; nothing is encoded again
+    links.py       the owners and claims to which an object refers
+    finalizers.py  finalizers and owners are cut out of the bytes; nothing is encoded again
 
 Values are never written back from what was decoded: another order of fields, or a field of a later release, would be
 lost on the way.

@@ -1,9 +1,10 @@
-"""Removal of finalizers from a value. All other bytes stay unchanged.
+"""Removal of finalizers or owner references from a value. All other bytes stay unchanged.
 
 Where they lie, by numbers of fields from the envelope on:
 
     object, ObjectMeta, finalizers          2, 1, 14     of every kind
     object, NamespaceSpec, finalizers       2, 2, 1      of a namespace, which is not gone before they are
+    object, ObjectMeta, ownerReferences     2, 1, 13
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from balsad.base.wire import WireError, read_uvarint, skip_field, uvarint
 
 _OF_ALL: Final = (2, 1, 14)
 _OF_NAMESPACES: Final = (2, 2, 1)
+_OWNERS: Final = (2, 1, 13)
 
 
 def finalizers_of(value: bytes, *, and_spec: bool = True) -> list[str]:
@@ -45,6 +47,16 @@ def without_finalizers(value: bytes, *, and_spec: bool = True) -> bytes:
     if freed == plain:
         return value
     return freed if plain is value else compress(freed)
+
+
+def without_owners(value: bytes) -> bytes:
+    """The value without owner references. Its metadata must be readable."""
+    plain = decompress(value)
+    if read_plain(plain).how is How.JSON:
+        detached = _without_member(plain.decode(), ("metadata", "ownerReferences")).encode()
+    else:
+        detached = PROTOBUF + _cut(plain[len(PROTOBUF) :], _OWNERS)
+    return detached if plain is value else compress(detached)
 
 
 def _without_finalizers(value: bytes, and_spec: bool) -> bytes:

@@ -2,7 +2,6 @@
 
     an object that was terminating                 is deleted again
     a claim whose volume is gone or has another    becomes Lost
-    a volume whose claim is gone                   is reclaimed, which may delete its storage
 
 etcd has only the objects. The files on a volume never come back with them.
 """
@@ -45,7 +44,7 @@ def check_restored(session: ClusterSession, old: State, layout: ObjectLayout, ke
 
 
 class _Bindings:
-    """Compares each restored claim and volume with its counterpart, as that will be after the restore."""
+    """Compares each restored claim with its volume, as that will be after the restore."""
 
     def __init__(self, client: Client, layout: ObjectLayout, restored: dict[bytes, bytes]) -> None:
         self._client = client
@@ -55,9 +54,9 @@ class _Bindings:
     async def check(self) -> list[Finding]:
         findings, unchecked_count = [], 0
         for key, value in self._restored.items():
-            check = self._check_claim if self._layout.directory(key) == CLAIMS else self._check_volume
             try:
-                if finding := await check(key, decode(value)):
+                restored = decode(value)
+                if self._layout.directory(key) == CLAIMS and (finding := await self._check_claim(key, restored)):
                     findings.append(finding)
             except (UnreadableValueError, PermissionDeniedError, KeyError):
                 unchecked_count += 1
@@ -82,17 +81,6 @@ class _Bindings:
             remedy=command_line("kubectl", "-n", metadata["namespace"], "describe", "pvc", metadata["name"]),
             facts={"volume": name},
         )
-
-    async def _check_volume(self, key: bytes, volume: dict[str, Any]) -> Finding | None:
-        reference = volume["spec"].get("claimRef", {})
-        if "uid" not in reference or volume["spec"].get("persistentVolumeReclaimPolicy") == "Retain":
-            return None
-        claim_name = f"{reference['namespace']}/{reference['name']}"
-        claim = await self._read(self._layout.related_key(key, CLAIMS, claim_name))
-        if claim is not None and claim["metadata"]["uid"] == reference["uid"]:
-            return None
-        about = volume["metadata"]["name"]
-        return Finding(id="volume-unclaimed", severity="error", about=about, remedy="", facts={"claim": claim_name})
 
     async def _read(self, key: bytes) -> dict[str, Any] | None:
         """The object after the restore; None if there will be none."""

@@ -11,12 +11,14 @@ from dataclasses import replace
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history import FileState, LiveState
-from balsad.balsadm.history.comparison import compare, pack_entry
+from balsad.balsadm.history.comparison import Comparison, KeySet, compare, pack_entry
 from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
 from balsad.balsadm.history.live import first_revision
 from balsad.balsadm.history.merge import plan_merge
 from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
 from balsad.balsadm.history.object_layout import ObjectLayout
+from balsad.balsadm.history.object_plan import ObjectPlanner
+from balsad.balsadm.history.object_writer import ObjectWriter, Outcome
 from balsad.balsadm.history.objects import is_being_deleted
 from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly, write_steps
 from balsad.balsadm.operations.k8s_objects import load_pages
@@ -64,30 +66,58 @@ class DeletionLog:
             raise watcher.error
 
 
+async def _compare_histories(client: Client, ours: KeySet, theirs: KeySet) -> Comparison:
+    """Compare the keys, and check that the copy has really had the cluster's state at the common revision.
+
+    Clients often repeat their writes after a restore. The cluster may have overwritten those that differed.
+    """
+    comparison = compare(ours, theirs)
+    while theirs.past is not None and comparison.common is not None and comparison.common > theirs.past.compacted:
+        try:
+            then = await read_live_keys(client, revision=comparison.common)
+        except CompactedError:
+            break
+        if (revision := theirs.past.first_unshared(then.entries)) is None:
+            break
+        comparison = compare(ours, theirs, unshared=[revision])
+    return comparison
+
+
 class Merge:
     """The merge of one verified db file. Creating it makes the plan. All methods raise Problem."""
 
-    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes) -> None:
+    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes, way_out: str) -> None:
+        """`way_out` is the command for a copy that cannot be merged."""
         self._session = session
         self._copy = copy
         self.copy_keys = theirs = read_file_keys(copy.source)
         ours = session.call(read_live_keys(session.client))
         if ours.leases is None:  # they show an interrupted merge, so a refusal to list them is an error here
             ours = replace(ours, leases=session.call(read_lease_ids(session.client)))
-        self.comparison = comparison = compare(ours, theirs)
+        self.comparison = comparison = session.call(_compare_histories(session.client, ours, theirs))
         if comparison.common is None:
-            raise Problem("merge-unrelated", code=REFUSED, name=name)
+            raise Problem("merge-unrelated", code=REFUSED, name=name, command=way_out).suggest(way_out)
         self._layout = ObjectLayout.of(theirs)
         own = [key for key in comparison.theirs.own if key.startswith(prefix)]
         self._log = DeletionLog(session.client, (key for key in own if key not in ours.entries), comparison.common)
         session.call(self._log.catch_up())
         session.call(copy.keys(prefix))  # one pass over the file serves all pages
         terminating = self._terminating(own)
-        self.plan = plan_merge(
+        plan = plan_merge(
             ours, theirs, comparison, prefix=prefix, deleted_since=self._log.deleted, terminating=terminating
         )
-        self.findings = check_restored(session, copy, self._layout, list(self.plan.guards))
-        self.written_count = 0
+        planner, sizes = ObjectPlanner(session.client, copy, self._layout), {}
+        for page in load_pages(session, copy, list(plan.guards)):
+            steps = [KeyWrite(kv.key, plan.guards[kv.key], put_request(kv.key, kv.value)) for kv in page]
+            planner.add(steps)
+            sizes.update({step.key: step.size for step in steps})
+        self.objects = session.call(planner.plan())
+        guards = {key: guard for key, guard in plan.guards.items() if not self.objects.leaves_out(key)}
+        self.plan = replace(plan, guards=guards, estimated=[key for key in plan.estimated if key in guards])
+        self.sizes = [sizes[key] for key in guards]
+        session.call(copy.keys(prefix))
+        self.findings = check_restored(session, copy, self._layout, list(guards))
+        self.outcome = Outcome()
 
     def _terminating(self, keys: Iterable[bytes]) -> set[bytes]:
         objects = [key for key in keys if self._layout.directory(key) is not None]
@@ -96,28 +126,32 @@ class Merge:
             found.update(kv.key for kv in page if is_being_deleted(kv.value))
         return found
 
-    def write(self) -> list[bytes]:
-        """Returns the keys that were left, because clients have written or deleted them since the plan."""
-        session, guards, left = self._session, self.plan.guards, list[bytes]()
+    def write(self) -> None:
+        """Fills `outcome`."""
+        session, outcome = self._session, self.outcome
         marker = session.call(self._grant_marker())
-        missing = {key for key, guard in guards.items() if not guard}
-        plain = [key for key in guards if self._layout.directory(key) is None]
-        for page in load_pages(session, self._copy, plain, *self._layout.write_order(guards, missing)):
-            session.call(self._log.catch_up())
-            steps = []
-            for kv in page:
-                if kv.key in self._log.deleted:
-                    left.append(kv.key)
-                else:
-                    steps.append(KeyWrite(kv.key, guards[kv.key], put_request(kv.key, kv.value)))
-            write = write_steps if self._layout.directory(page[0].key) is None else write_singly
-            changed = session.call(write(session.client, steps))
-            self.written_count += len(steps) - len(changed)
-            left += changed
+        plain = [key for key in self.plan.guards if key not in self.objects.objects]
+        for page in load_pages(session, self._copy, plain):
+            steps = session.call(self._steps(page))
+            outcome.changed += [kv.key for kv in page if kv.key in self._log.deleted]
+            outcome.record(steps, session.call(write_steps(session.client, steps)))
+            session.call(self._tell_apart(page))
+        writer = ObjectWriter(session.client, self.objects, outcome)
+        session.call(writer.write(self._load))
+        for page in load_pages(session, self._copy, list(self.objects.objects)):
             session.call(self._tell_apart(page))
         if marker is not None:
             session.call(session.client.lease.revoke(marker, timeout=CALL_S))
-        return sorted(left)
+        session.call(writer.verify())
+
+    async def _load(self, keys: Sequence[bytes]) -> list[KeyWrite]:
+        return await self._steps((await self._copy.load(keys)).values())
+
+    async def _steps(self, kvs: Iterable[KeyValue]) -> list[KeyWrite]:
+        """The writes, except of the keys that clients have created and deleted since the plan."""
+        await self._log.catch_up()
+        wanted = (kv for kv in kvs if kv.key not in self._log.deleted)
+        return [KeyWrite(kv.key, self.plan.guards[kv.key], put_request(kv.key, kv.value)) for kv in wanted]
 
     async def _grant_marker(self) -> int | None:
         """Record the merge in the cluster, if it can reproduce an entry. Returns the lease to revoke afterwards."""

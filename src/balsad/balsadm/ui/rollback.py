@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history import Difference, LiveState, State, Version, differences
+from balsad.balsadm.history.object_order import write_order
+from balsad.balsadm.history.object_plan import plan_objects
+from balsad.balsadm.history.object_writer import Outcome, write_rollback
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.rollback import TXN_OPS, KeyWrite, Plan, batches, live_leases, plan_rollback, write_steps
 from balsad.balsadm.texts import Note
@@ -52,7 +55,19 @@ async def _plan(visit: Visit) -> Page:
     )
     if not key and (terminating_count := await asyncio.to_thread(_count_terminating, plan)):
         notes.append(Note("finding.goes-again", {"count": terminating_count}))
-    return await asyncio.to_thread(show, visit, Shown(plan, name, not key, now.revision, to, notes, present))
+    objects = await plan_objects(visit.client, opened.state, plan.steps)
+    plan.puts = [step for step in plan.puts if not objects.leaves_out(step.key)]
+    plan.deletes = [step for step in plan.deletes if not objects.leaves_out(step.key)]
+    notes += _left_out(objects.stranded)
+    for owner, claim in objects.claim_owners.items():
+        notes.append(Note("finding.owns-claim", {"about": plain(owner), "claim": plain(claim)}))
+    if objects.unchecked_count:
+        notes.append(Note("objects.unchecked", {"count": objects.unchecked_count}))
+    return await asyncio.to_thread(show, visit, Shown(plan, name, not key, now.revision, to, notes, present, objects))
+
+
+def _left_out(stranded: Mapping[bytes, bytes]) -> list[Note]:
+    return [Note("finding.object-left-out", {"about": plain(key), "lacks": plain(stranded[key])}) for key in stranded]
 
 
 @dataclass(frozen=True, slots=True)
@@ -140,6 +155,8 @@ def _confirmation_form(visit: Visit, shown: Shown, refused: str) -> Markup:
     if puts + deletes == 1:
         action += "-one"
     parts = sum(1 for _ in batches(plan.steps, TXN_OPS))
+    if shown.objects is not None:
+        parts = max(parts, sum(map(len, write_order(shown.objects.objects))))
     action = texts(f"ui.do.{action}", puts=grouped(puts), deletes=grouped(deletes))
     return join(
         tag(
@@ -166,14 +183,19 @@ async def _write(visit: Visit) -> Page:
     visit.visitor.plans.drop(plan_id)
     if visit.visitor.check_write_target is not None:
         await asyncio.to_thread(visit.visitor.check_write_target)
-    conflicts = await write_steps(visit.client, shown.plan.steps)
+    if shown.objects is None:
+        outcome = Outcome(changed=await write_steps(visit.client, shown.plan.steps))
+    else:
+        outcome = await write_rollback(visit.client, shown.plan.steps, shown.objects)
     visit.visitor.listings.clear()
     place = link("/keys", prefix=shown.name) if shown.is_prefix else link("/key", key=shown.name)
     undo = link("/rollback", **{"prefix" if shown.is_prefix else "key": shown.name}, to=shown.revision)
-    left = [notice(texts("finding.changed-meanwhile", about=plain(key)), "warn") for key in conflicts]
+    left = [notice(texts("finding.changed-meanwhile", about=plain(key)), "warn") for key in outcome.changed]
+    left += [notice(note.written(texts), "warn") for note in _left_out(outcome.stranded)]
+    left += [notice(texts("finding.object-vanished", about=plain(key)), "warn") for key in outcome.vanished]
     done = texts("restore.done" if shown.to else "ui.edit.done", prefix=plain(shown.name) or "-")
     return titled(
-        texts("ui.done-partly" if conflicts else "ui.done"),
+        texts("ui.done-partly" if left else "ui.done"),
         left or notice(done, "good"),
         tag("p", tag("a", texts("ui.look"), href=place), " · ", tag("a", texts("ui.undo"), href=undo)),
     )

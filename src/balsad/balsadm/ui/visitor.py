@@ -11,6 +11,7 @@ from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.object_plan import ObjectPlan
 from balsad.balsadm.history.rollback import Plan
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
@@ -42,6 +43,8 @@ class Shown:
     to: int = 0
     notes: Sequence[Note] = ()
     present: Mapping[bytes, bytes] = field(default_factory=dict)
+    objects: ObjectPlan | None = None
+    """None where a value was typed."""
 
 
 class Plans:

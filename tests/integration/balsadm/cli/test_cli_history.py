@@ -257,7 +257,7 @@ def test_rollback_of_a_name_without_a_slash_affects_only_that_key(own: tuple[Mem
 
     done = balsadm("rollback", "/app/b", *flags)
     assert done.code == 0
-    assert f"To undo this: balsadm --endpoints={member.endpoint} rollback /app/b --to " in done.out
+    assert f"To undo this:\n    balsadm --endpoints={member.endpoint} rollback /app/b --to " in done.out
     assert balsadm("ls", "/app/", "--endpoints", member.endpoint).out == "/app/a\n/app/b\n/app/new\n"
     refused = balsadm("rollback", "/app", *flags)
     assert (refused.code, refused.error) == (

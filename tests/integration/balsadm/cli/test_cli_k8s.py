@@ -243,7 +243,8 @@ def test_only_some_of_many_changed_objects_are_listed(member: Member) -> None:
     what = ("undo", "namespace", "other", "--at", member.call(change), "--yes")
     # No namespace of that name is there: what is in it counts.
     result = k8s(member, *what)
-    assert (result.code, result.out.count("changed or recreated"), "and 10 more\n" in result.out) == (4, 20, True)
+    assert (result.code, result.out.count("pods/many-"), "and 20 more;" in result.out) == (4, 10, True)
+    assert k8s(member, *what, "-v").out.count("pods/many-") == 30
     assert len(k8s(member, *what, "-w", "json").json["result"]["changed_meanwhile"]) == 30
 
 

@@ -4,7 +4,6 @@ from random import Random
 
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.history.merge import plan_merge
-from balsad.balsadm.history.object_layout import ObjectLayout
 from tests.kit.balsadm.key_histories import History
 
 
@@ -41,7 +40,7 @@ def test_an_interrupted_merge_plans_exactly_the_rest_and_never_a_key_that_the_cl
             assert list(plan(cluster, copy).guards) == left, seed
 
 
-def test_kubernetes_objects_are_ordered_and_none_is_orphaned_or_made_to_terminate():
+def test_no_kubernetes_object_is_orphaned_or_made_to_terminate():
     definition = b"/k/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
     widget, namespace = b"/k/example.com/widgets/new/w", b"/k/namespaces/new"
     orphan, going = b"/k/secrets/dropped/s", b"/k/pods/kube-system/p"
@@ -51,11 +50,6 @@ def test_kubernetes_objects_are_ordered_and_none_is_orphaned_or_made_to_terminat
 
     merge = plan(cluster, copy, terminating={going})
 
-    assert ObjectLayout.of(copy.keys()).write_order(merge.guards, {namespace}) == [
-        [definition],
-        [widget],
-        [],
-        [namespace],
-    ]
+    assert merge.missing == [definition, widget, namespace, b"/plain"]
     assert (merge.conflicts, merge.deletions) == ([orphan], [going])
     assert plan(cluster, copy, prefix=b"/k/example.com/").conflicts == [widget]

@@ -27,6 +27,7 @@ PRINTED_BY = {
     "backup/protection/health": (*READERS, "backup show", "backup verify"),
     "backup/restore_points/": (*READERS, "backup show", "backup verify"),
     "cli/backup/changes": ("backup verify",),
+    "cli/keys/writ": ("restore", "rollback", "k8s undo"),
     "cli/names": ("ls", "diff", "rollback"),
     "cli/repair/rebuild": REBUILDS,
     "history/": READERS,

@@ -3,19 +3,34 @@
 from __future__ import annotations
 
 import re
-from typing import Final
+from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.cli.keys.write_reports import (
+    Source,
+    rollback_report,
+    undo_step,
+)
+from balsad.balsadm.cli.keys.writing import (
+    check_quota,
+    record_leased,
+    show_objects,
+    show_outcome,
+    show_with_commands,
+    source_at,
+)
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
 from balsad.balsadm.history import FileState, LiveState, State, differences
+from balsad.balsadm.history.object_plan import ObjectPlan, plan_objects
+from balsad.balsadm.history.object_writer import write_rollback
 from balsad.balsadm.history.objects import ROOT, before_deletion, is_being_deleted
-from balsad.balsadm.history.rollback import TXN_OPS, Plan, batches, live_leases, plan_rollback, write_steps
+from balsad.balsadm.history.rollback import TXN_OPS, KeyWrite, Plan, batches, live_leases, plan_rollback
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.invocation.write_target import require_one_cluster
-
-_SHOWN: Final = 20
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
 
 
 def rollback(context: Context) -> None:
@@ -38,7 +53,9 @@ def rollback(context: Context) -> None:
             if namespace := re.fullmatch(f"{ROOT}/namespaces/([^/]+)", shown(name)):
                 remedy = command_line("balsadm", "k8s", "undo", "namespace", namespace[1])
                 context.output.find("namespace-key-only", severity="info", about=namespace[1], remedy=remedy)
-        put_back(context, old, name if is_prefix else [name], delete_added=True, txn_ops=txn_ops)
+        put_back(
+            context, old, name if is_prefix else [name], source_at(context, when), delete_added=True, txn_ops=txn_ops
+        )
 
 
 def _warn_if_terminating(context: Context, name: bytes, old: State) -> None:
@@ -63,62 +80,70 @@ def _warn_if_terminating(context: Context, name: bytes, old: State) -> None:
 
 
 def put_back(
-    context: Context, old: State, keys: bytes | list[bytes], *, delete_added: bool, txn_ops: int = TXN_OPS
+    context: Context,
+    old: State,
+    keys: bytes | list[bytes],
+    source: Source,
+    *,
+    delete_added: bool,
+    txn_ops: int = TXN_OPS,
 ) -> None:
     """Show what differs from an old state, ask, and write it. Raises Done, Problem."""
     if isinstance(old, FileState):
         old.verify()
+    session, output = context.session, context.output
     name = keys if isinstance(keys, bytes) else keys[0]
-    now = context.session.call(LiveState.at(context.session.client, name))
-    leases = context.session.call(live_leases(context.session.client))
+    now = session.call(LiveState.at(session.client, name))
+    leases = session.call(live_leases(session.client))
     changes = differences(old, now, keys)
-    plan = context.session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
-    _show(context, plan, name, delete_added)
-    steps = plan.steps if delete_added else plan.puts
-    context.output.result["changed_meanwhile"] = []
-    if not steps:
-        if isinstance(keys, bytes) and not plan.deletes and not context.session.call(old.keys(keys)):
-            raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(keys) or "-")
-        context.output.say("restore.nothing")
-        return
-    context.confirm(_plan_lines(context, plan, delete_added, sum(1 for _ in batches(steps, txn_ops))))
-    conflicts = context.session.call(write_steps(context.session.client, steps, txn_ops))
-    context.output.result["changed_meanwhile"] = conflicts
-    for key in conflicts:
-        context.output.find("changed-meanwhile", about=shown(key))
-    if conflicts:
-        context.output.code = PARTLY
-    elif plan.leased:
-        context.output.say("rollback.done-but-leased", prefix=shown(name) or "-", count=len(plan.leased))
-    else:
-        context.output.say("restore.done", prefix=shown(name) or "-")
-    flag = " --prefix" if isinstance(keys, bytes) and not name.endswith(b"/") else ""
-    undo = f"balsadm rollback {quote(name)}{flag} --to {now.revision}"
-    context.output.say("rollback.undo", command=context.session.for_this_cluster(undo))
+    plan = session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
+    wanted = plan.steps if delete_added else plan.puts
+    if not plan.steps and isinstance(keys, bytes) and not session.call(old.keys(keys)):
+        raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(keys) or "-")
+    objects = session.call(plan_objects(session.client, old, wanted))
+    steps = [step for step in wanted if not objects.leaves_out(step.key)]
+    check_quota(context, old, [step.size for step in steps if not step.is_deletion])
 
-
-def _show(context: Context, plan: Plan, name: bytes, delete_added: bool) -> None:
     counts = {"missing": len(plan.missing), "changed": len(plan.changed), "added": len(plan.deletes)}
-    context.output.result.update(counts, leased=len(plan.leased), path=name)
-    context.output.say("restore.difference", prefix=shown(name) or "-", **counts)
-    added = "deleted" if delete_added else "added"
-    names = [(step.key, "missing") for step in plan.missing] + [(step.key, "changed") for step in plan.changed]
-    names += [(step.key, added) for step in plan.deletes]
-    context.output.table(
-        ("key", "state"), [(shown(key), context.text(f"restore.is-{how}")) for key, how in names[:_SHOWN]]
+    output.result.update(counts, path=name, changed_meanwhile=[])
+    output.show(_report(plan, objects, delete_added=delete_added))
+    record_leased(context, plan.leased)
+    show_objects(context, objects, source)
+    if objects.is_partial:
+        output.code = PARTLY
+    if not steps:
+        output.show(Report(result=[Note("keys.none" if wanted or plan.leased else "restore.nothing", {})]))
+        return
+    context.confirm(_plan_lines(context, steps, objects, txn_ops))
+
+    outcome = session.call(write_rollback(session.client, steps, objects, txn_ops))
+    show_outcome(context, objects.layout, outcome, Note("rollback.done", {"count": len(outcome.written)}))
+    undo = undo_step(name, now.revision, needs_prefix_flag=isinstance(keys, bytes) and not name.endswith(b"/"))
+    show_with_commands(context, Report(next_steps=[undo]))
+
+
+def _report(plan: Plan, objects: ObjectPlan, *, delete_added: bool) -> Report:
+    def keys_of(steps: Sequence[KeyWrite]) -> list[bytes]:
+        return [step.key for step in steps if not objects.leaves_out(step.key)]
+
+    return rollback_report(
+        objects.layout,
+        missing=keys_of(plan.missing),
+        changed=keys_of(plan.changed),
+        deleted=keys_of(plan.deletes) if delete_added else (),
+        kept=() if delete_added else keys_of(plan.deletes),
+        leased=plan.leased,
     )
-    if len(names) > _SHOWN:
-        context.output.say("restore.more", count=len(names) - _SHOWN)
-    if plan.leased:
-        context.output.find("leased-keys", count=len(plan.leased), remedy="--without-lease")
 
 
-def _plan_lines(context: Context, plan: Plan, delete_added: bool, parts: int) -> list[str]:
-    steps = []
-    if plan.puts:
-        steps.append(context.text("restore.step-put", count=len(plan.puts)))
-    if plan.deletes and delete_added:
-        steps.append(context.text("restore.step-delete", count=len(plan.deletes)))
-    if parts > 1:
-        steps[-1] += context.text("rollback.parts", count=parts)
-    return steps
+def _plan_lines(context: Context, steps: Sequence[KeyWrite], objects: ObjectPlan, txn_ops: int) -> list[str]:
+    lines = []
+    deletion_count = sum(step.is_deletion for step in steps)
+    if put_count := len(steps) - deletion_count:
+        lines.append(context.text("restore.step-put", count=put_count))
+    if deletion_count:
+        lines.append(context.text("restore.step-delete", count=deletion_count))
+    has_objects = any(objects.layout.directory(step.key) for step in steps)
+    if len(next(batches(steps, 1 if has_objects else txn_ops))) < len(steps):
+        lines[-1] += context.text("rollback.parts")
+    return lines

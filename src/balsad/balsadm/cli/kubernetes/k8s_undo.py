@@ -6,8 +6,23 @@ import os
 from collections.abc import Sequence
 from itertools import groupby
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import PARTLY, USAGE, Problem, ignored
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cli.keys.write_reports import (
+    Source,
+    existing_report,
+    rollback_report,
+)
+from balsad.balsadm.cli.keys.writing import (
+    check_quota,
+    record_changed,
+    record_leased,
+    show_findings,
+    show_objects,
+    show_outcome,
+    show_with_commands,
+    source_at,
+)
 from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
     named,
@@ -17,7 +32,6 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 )
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
-    report_conflicts,
 )
 from balsad.balsadm.history import FileState, State
 from balsad.balsadm.history.copies import read_copy
@@ -27,12 +41,13 @@ from balsad.balsadm.history.objects import (
     is_being_deleted,
 )
 from balsad.balsadm.history.points import with_stored
-from balsad.balsadm.history.rollback import write_singly
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.balsadm.operations.k8s_restore_checks import check_restored
-from balsad.balsadm.operations.k8s_undo import plan_pages
+from balsad.balsadm.operations.k8s_undo import Undo, missing_claims
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
 
 
 def undo(context: Context) -> None:
@@ -41,9 +56,8 @@ def undo(context: Context) -> None:
         copy = read_copy(os.environ, context.args[0])
         require_one_cluster(context)
         context.output.result["copy"] = context.args[0]
-        _restore_objects(
-            context, copy, list(context.session.call(copy.keys(b""))), str(copy.facts.get("root", root_of(context)))
-        )
+        layout = ObjectLayout((str(copy.facts.get("root", root_of(context))),))
+        _restore_objects(context, copy, list(context.session.call(copy.keys(b""))), layout, Source())
         return
     when = context.flags.text("at") or _before_deletion(context)
     if not when:
@@ -51,7 +65,10 @@ def undo(context: Context) -> None:
     require_one_cluster(context)
     with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
-        _restore_objects(context, old, [obj.key for obj in chosen.all], root_of(context))
+        layout, keys = ObjectLayout((root_of(context),)), [obj.key for obj in chosen.all]
+        with ignored("not-permitted"):  # the plan then says that it could not check the object
+            keys += context.session.call(missing_claims(context.session.client, old, layout, chosen.about.key))
+        _restore_objects(context, old, keys, layout, source_at(context, when))
 
 
 def _before_deletion(context: Context) -> str:
@@ -67,46 +84,36 @@ def _before_deletion(context: Context) -> str:
         *_, first = group
         if is_deleted and (first.kv is None or first.kv.version > 1):
             revision = first.revision - 1
-            context.output.say("k8s.undo-point", name=name, revision=revision)
+            context.output.say_detail("k8s.undo-point", name=name, revision=revision)
             return str(revision)
     return ""
 
 
-def _restore_objects(context: Context, old: State, keys: Sequence[bytes], root: str) -> None:
+def _restore_objects(context: Context, old: State, keys: Sequence[bytes], layout: ObjectLayout, source: Source) -> None:
     """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
     if isinstance(old, FileState):
         old.verify()
     if not keys:
         context.output.say("restore.nothing")
         return
-    prefix, without_lease = common_directory(keys), context.flags.on("without-lease")
-    restorable, skipped = [], []
-    missing: set[bytes] = set()
-    leased_count = 0
+    output, prefix = context.output, common_directory(keys)
     with needs(prefix):
-        for plan, steps in plan_pages(context.session, old, sorted(keys), without_lease=without_lease):
-            written = {step.key for step in steps}
-            restorable += sorted(written)
-            skipped += [step.key for step in plan.changed if step.key not in written]
-            missing.update(step.key for step in plan.missing)
-            leased_count += len(plan.leased)
-    context.output.result.update(missing=len(missing), leased=leased_count)
-    report_conflicts(context, "there-again", skipped)
-    if leased_count:
-        context.output.find("leased-keys", count=leased_count, remedy="--without-lease")
-    if not restorable:
-        context.output.say("restore.nothing")
+        plan = Undo(context.session, old, keys, layout, without_lease=context.flags.on("without-lease"))
+    check_quota(context, old, list(plan.sizes.values()))
+    output.result["missing"] = len(plan.missing)
+    output.show(rollback_report(layout, missing=plan.missing, changed=plan.changed, leased=plan.leased))
+    show_with_commands(context, existing_report(layout, plan.existing, source))
+    record_changed(context, "there-again", plan.existing)
+    record_leased(context, plan.leased)
+    has_namespace = any(layout.directory(key) == ParentKind.NAMESPACE for key in keys)
+    show_objects(context, plan.objects, Source() if has_namespace else source)  # the advice would be this command
+    if plan.objects.is_partial:
+        output.code = PARTLY
+    if not plan.sizes:
+        output.show(Report(result=[Note("keys.none" if output.code or plan.leased else "restore.nothing", {})]))
         return
-    layout = ObjectLayout((root,))
-    context.output.report(*check_restored(context.session, old, layout, restorable))
-    context.confirm([context.text("restore.step-put", count=len(restorable))])
-    left = set(restorable)
-    # A copy that does not record its root may have been saved with another one.
-    elsewhere = [key for key in restorable if layout.directory(key) is None]
-    groups = [elsewhere, *layout.write_order(restorable, missing)]
+    show_findings(context, check_restored(context.session, old, layout, list(plan.sizes)))
+    context.confirm([context.text("restore.step-put", count=len(plan.sizes))])
     with needs(prefix, writes=True):
-        for _, steps in plan_pages(context.session, old, *groups, without_lease=without_lease):
-            conflicts = context.session.call(write_singly(context.session.client, steps))
-            left -= {step.key for step in steps}.difference(conflicts)
-    report_conflicts(context, "there-again", sorted(left))
-    context.output.say("k8s.undone", count=len(restorable) - len(left))
+        outcome = plan.write()
+    show_outcome(context, layout, outcome, Note("k8s.undone", {"count": len(outcome.written)}), "there-again")

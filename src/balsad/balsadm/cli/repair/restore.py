@@ -10,6 +10,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cli.backup.snapshots import ignore_backup_flags
 from balsad.balsadm.cli.keys.merge import merge_copy
 from balsad.balsadm.cli.keys.rollback import put_back
+from balsad.balsadm.cli.keys.writing import source_of_restore
 from balsad.balsadm.cli.names import refuse_empty, shown
 from balsad.balsadm.cli.operation import launcher, start
 from balsad.balsadm.cli.repair.rebuild import (
@@ -178,4 +179,4 @@ def _prefix(context: Context, source: OpenedSource) -> None:
     with closing(FileState(source.path)) as old:
         if not deletes and not context.session.call(old.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix) or "-")
-        put_back(context, old, prefix, delete_added=deletes)
+        put_back(context, old, prefix, source_of_restore(context), delete_added=deletes)

@@ -1,0 +1,240 @@
+"""What a merge, a rollback, `restore --prefix` and `k8s undo` print. All functions are pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.cli.names import shown
+from balsad.balsadm.history.key_groups import describe_keys, group_keys
+from balsad.balsadm.history.lost_objects import describe_objects
+from balsad.balsadm.history.merge import MergePlan
+from balsad.balsadm.history.object_layout import ObjectLayout
+from balsad.balsadm.history.object_plan import ObjectPlan
+from balsad.balsadm.history.object_writer import Outcome
+from balsad.balsadm.history.objects import kind_name
+from balsad.balsadm.history.state import common_start, is_prefix
+from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report
+from balsad.balsadm.texts import Note
+
+_LINES_MAX: Final = 10
+_EXAMPLES_MAX: Final = 3
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """How another command selects the same old state."""
+
+    point: str = ""
+    """The value of `--to` or `--at`; empty if those cannot name it."""
+    restore_args: Sequence[str] = ()
+    flags: Sequence[str] = ()
+
+    def restore_prefix(self, prefix: bytes) -> str:
+        return command_line("balsadm", "restore", *self.restore_args, *self.flags, b"--prefix=" + prefix)
+
+    def take_value(self, key: bytes) -> str:
+        if not self.point or is_prefix(key):
+            return self.restore_prefix(key)
+        return _rollback(key, "--to", self.point, *self.flags)
+
+
+def _rollback(key: bytes, *flags: str) -> str:
+    if key.startswith(b"-"):
+        return command_line("balsadm", "rollback", *flags, "--", key)
+    return command_line("balsadm", "rollback", key, *flags)
+
+
+# ---- lists of keys
+
+
+def label(layout: ObjectLayout, key: bytes) -> str:
+    """A key, or the arguments that select its object in kubectl."""
+    directory = layout.directory(key)
+    if directory is None:
+        return shown(key)
+    namespace, name = layout.place(key)
+    return f"{kind_name(directory)}/{name}" + (f" -n {namespace}" if namespace else "")
+
+
+def _listed(heading: Note, layout: ObjectLayout, keys: Sequence[bytes]) -> list[Item]:
+    """The keys that a plan writes. A summary never hides a kind: a single NetworkPolicy can stop all traffic."""
+    lines = [Indented(label(layout, key)) for key in keys]
+    if len(keys) <= _LINES_MAX:
+        return [heading, *lines] if keys else []
+
+    kinds: dict[str, list[bytes]] = {}
+    for key in keys:
+        kinds.setdefault(layout.directory(key) or "", []).append(key)
+    prefixes = group_keys(kinds.pop("", ()))
+    summary: list[Item] = [f"{prefix} ({count:,})" for prefix, count in prefixes[:_LINES_MAX]]
+    if others := sum(count for _, count in prefixes[_LINES_MAX:]):
+        summary.append(Note("keys.elsewhere", {"count": others}))
+    for directory, objects in kinds.items():
+        names = ["/".join(filter(None, layout.place(key))) for key in objects[:_EXAMPLES_MAX]]
+        more = ", ..." if len(objects) > len(names) else ""
+        summary.append(f"{kind_name(directory)} ({len(objects):,}): {', '.join(names)}{more}")
+    summary.append(Note("keys.all", {}))
+    return [heading, *(Brief(Indented(item)) for item in summary), *map(Detail, lines)]
+
+
+def _counted(text_id: str, layout: ObjectLayout, keys: Sequence[bytes]) -> list[Item]:
+    """The keys that a plan leaves as they are."""
+    if not keys:
+        return []
+    examples = ", ".join(label(layout, key) for key in keys) if len(keys) <= _EXAMPLES_MAX else describe_keys(keys)
+    note = Note(text_id, {"count": len(keys), "keys": examples})
+    return [note, *(Detail(Indented(label(layout, key))) for key in keys)]
+
+
+def _cut(lines: Sequence[Item]) -> list[Item]:
+    first, rest = lines[:_LINES_MAX], lines[_LINES_MAX:]
+    more = [Brief(Indented(Note("keys.more", {"count": len(rest)})))] if rest else []
+    return [*map(Indented, first), *more, *(Detail(Indented(line)) for line in rest)]
+
+
+def _steps(condition: Note, commands: Iterable[str]) -> list[NextStep]:
+    return [NextStep(None if number else condition, line) for number, line in enumerate(filter(None, commands))]
+
+
+def _writes(layout: ObjectLayout, missing: Sequence[bytes], changed: Sequence[bytes]) -> list[Item]:
+    return [
+        *_listed(Note("keys.missing", {"count": len(missing)}), layout, missing),
+        *_listed(Note("keys.changed", {"count": len(changed)}), layout, changed),
+    ]
+
+
+# ---- all four commands
+
+
+def _lacking(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> list[Item]:
+    keys = sorted(stranded, key=lambda key: (layout.is_maintained(key), key))
+    return [Note("objects.lacks", {"name": label(layout, key), "other": label(layout, stranded[key])}) for key in keys]
+
+
+def objects_report(plan: ObjectPlan, source: Source) -> Report:
+    """What the rules for Kubernetes' objects change about a plan."""
+    layout = plan.layout
+    cost: list[Item] = []
+    if plan.stranded:
+        cost += [Note("objects.stranded", {"count": len(plan.stranded)}), *_cut(_lacking(layout, plan.stranded))]
+    for key, claim in plan.claim_owners.items():
+        cost.append(Note("finding.owns-claim", {"about": label(layout, key), "claim": label(layout, claim)}))
+    if plan.unchecked_count:
+        cost.append(Note("objects.unchecked", {"count": plan.unchecked_count}))
+    lacking = [other for key, other in plan.stranded.items() if not layout.is_maintained(key)]
+    namespaces = {layout.parents(key)[0] for key in lacking if layout.place(key)[0]}
+    commands = _undo_commands(layout, namespaces, source)
+    return Report(cost=cost, next_steps=_steps(Note("objects.with-owners", {}), commands))
+
+
+def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: Source) -> list[str]:
+    if not source.point or not layout.roots:
+        return []
+    commands = describe_objects(layout.roots[0], set(keys), ()).commands(source.point).get("objects.missing", [])
+    return [f"{command} {command_line(*source.flags)}".rstrip() for command in commands[:_EXAMPLES_MAX]]
+
+
+def outcome_report(layout: ObjectLayout, outcome: Outcome, done: Note) -> Report:
+    """Its lists are never cut, because a second run would not print them again."""
+    result: list[Item] = [done]
+    next_steps = []
+    if outcome.changed:
+        result.append(Note("keys.meanwhile", {"count": len(outcome.changed)}))
+        result += [Indented(label(layout, key)) for key in sorted(outcome.changed)]
+        next_steps.append(NextStep(Note("keys.repeat", {})))
+    if outcome.stranded:
+        result.append(Note("objects.stranded", {"count": len(outcome.stranded)}))
+        result += map(Indented, _lacking(layout, outcome.stranded))
+    if outcome.vanished:
+        result.append(Note("objects.vanished", {"count": len(outcome.vanished)}))
+        result += [Indented(label(layout, key)) for key in outcome.vanished]
+        next_steps.append(NextStep(Note("objects.after-vanishing", {})))
+    return Report(result=result, next_steps=next_steps)
+
+
+# ---- rollback, restore --prefix and k8s undo
+
+
+def rollback_report(
+    layout: ObjectLayout,
+    *,
+    missing: Sequence[bytes],
+    changed: Sequence[bytes],
+    deleted: Sequence[bytes] = (),
+    kept: Sequence[bytes] = (),
+    leased: Sequence[bytes] = (),
+) -> Report:
+    deletions = _listed(Note("keys.deleted", {"count": len(deleted)}), layout, deleted)
+    return Report(
+        situation=[*_writes(layout, missing, changed), *deletions],
+        cost=[*_counted("keys.kept", layout, kept), *_counted("keys.expired", layout, leased)],
+    )
+
+
+def undo_step(name: bytes, revision: int, *, needs_prefix_flag: bool) -> NextStep:
+    flags = ["--prefix"] if needs_prefix_flag else []
+    return NextStep(Note("rollback.undo", {}), _rollback(name, *flags, "--to", str(revision)))
+
+
+def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source) -> Report:
+    """The objects that `k8s undo` skips, because the cluster has another version."""
+    if not keys:
+        return Report()
+    wanted = [key for key in keys if source.point and not layout.is_maintained(key)]
+    return Report(
+        cost=[Note("objects.existing", {"count": len(keys)}), *_cut([label(layout, key) for key in keys])],
+        next_steps=_steps(Note("objects.replace", {}), map(source.take_value, wanted[:_EXAMPLES_MAX])),
+    )
+
+
+# ---- restore --merge
+
+
+def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Report:
+    cost = _counted("merge.estimated", layout, plan.estimated)
+    if any(map(layout.directory, plan.guards)):
+        cost.append(Note("merge.mix", {}))
+    left = [
+        *_counted("merge.absent", layout, plan.absent),
+        *_counted("merge.undecided", layout, plan.undecided),
+        *_counted("merge.conflicts", layout, sorted(set(plan.conflicts).difference(plan.absent, plan.leased))),
+        *_counted("merge.deletions", layout, plan.deletions),
+        *_counted("merge.leased", layout, plan.leased),
+    ]
+    if left:
+        cost += [Brief(Note("merge.left-brief", {})), Detail(Note("merge.left", {})), *map(Indented, left)]
+
+    undo_commands = _undo_commands(layout, plan.absent, source)
+    plain = [key for key in plan.absent if not source.point or layout.directory(key) is None]
+    undecided = [key for key in plan.undecided if not layout.is_maintained(key)]
+    next_steps = [
+        *_steps(Note("merge.restore-objects", {}), undo_commands),
+        *_steps(Note("merge.restore-absent", {}), map(source.restore_prefix, _covering_prefixes(plain))),
+        *_steps(Note("merge.take-value", {}), map(source.take_value, undecided[:_EXAMPLES_MAX])),
+    ]
+    return Report(situation=_writes(layout, plan.missing, plan.changed), cost=cost, next_steps=next_steps)
+
+
+def _covering_prefixes(keys: Sequence[bytes]) -> list[bytes]:
+    """A few narrow prefixes that have all of the keys."""
+    directories: dict[bytes, list[bytes]] = {}
+    for key in keys:
+        directories.setdefault(key[: key.find(b"/", 1) + 1], []).append(key)
+    if len(directories) > _LINES_MAX:
+        return [common_start(keys)]
+    return [common_start(group) for group in directories.values()]
+
+
+def after_merge_report(layout: ObjectLayout, plan: MergePlan, outcome: Outcome, revision: int) -> Report:
+    """`revision` is the cluster's before the merge."""
+    replaced = [key for key in plan.changed if key in outcome.written]
+    commands = (_rollback(key, "--to", str(revision)) for key in replaced[:_EXAMPLES_MAX])
+    steps = _steps(Note("merge.undo", {}), commands)
+    if len(replaced) > _EXAMPLES_MAX:
+        steps.append(NextStep(Note("merge.undo-more", {}), f"balsadm diff --from {revision}"))
+    if any(map(layout.directory, outcome.written)):
+        steps.append(NextStep(Note("merge.restart", {}), can_wait=True))
+    return Report(next_steps=steps)

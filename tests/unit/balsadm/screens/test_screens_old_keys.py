@@ -1,0 +1,74 @@
+"""A merge, `restore --prefix` and `k8s undo`."""
+
+from dataclasses import replace
+
+import pytest
+
+from balsad.balsadm.cli.keys import write_reports as reports
+from balsad.balsadm.history.merge import MergePlan
+from balsad.balsadm.history.object_layout import ObjectLayout
+from balsad.balsadm.history.object_plan import ObjectPlan
+from balsad.balsadm.history.object_writer import Outcome
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
+
+COPY = "/var/lib/etcd.bak"
+SOURCE = reports.Source(COPY, [COPY])
+LAYOUT = ObjectLayout(("/registry",))
+
+
+def keys(prefix, count):
+    return [f"{prefix}{number}".encode() for number in range(count)]
+
+
+PLAN = MergePlan(
+    guards={**dict.fromkeys(keys("/orders/", 12), 0), b"/config/db": 7},
+    estimated=[],
+    conflicts=keys("/status/", 4),
+    undecided=[],
+    absent=keys("/jobs/", 5),
+    deletions=[],
+    leased=[],
+)
+
+
+def merge(shown, plan):
+    outcome, facts = Outcome(written=set(plan.guards)), {"count": len(plan.guards), "name": COPY}
+    shown.show(reports.merge_report(LAYOUT, plan, SOURCE))
+    shown.confirm(Note("merge.step-put", facts), Note("merge.step-settle", facts))
+    shown.show(reports.after_merge_report(LAYOUT, plan, outcome, 212))
+    shown.show(reports.outcome_report(LAYOUT, outcome, Note("merge.done", facts))).check()
+
+
+@pytest.mark.parametrize("flag", ["--yes", "-v", "--lang=zh"], ids=["brief", "verbose", "zh"])
+def test_merge(screen, flag):
+    merge(screen(f"balsadm restore {COPY} --merge {flag}"), PLAN)
+
+
+def test_merge_of_a_compacted_copy(screen):
+    plan = replace(PLAN, estimated=[b"/config/db"], undecided=[b"/config/limit"], absent=[], conflicts=[])
+    merge(screen(f"balsadm restore {COPY} --merge"), plan)
+
+
+def test_merge_of_objects(screen):
+    objects = [*keys("/registry/configmaps/shop/c", 26), b"/registry/networkpolicies/shop/deny-all"]
+    plan = replace(PLAN, guards=dict.fromkeys(objects, 0), absent=[], conflicts=[b"/registry/deployments/shop/web"])
+    merge(screen(f"balsadm restore {COPY} --merge"), replace(plan, leased=keys("/registry/events/shop/", 90)))
+
+
+def test_prefix(screen):
+    shown = screen("balsadm restore latest --prefix /app/")
+    shown.show(reports.rollback_report(LAYOUT, missing=keys("/app/", 2), changed=[b"/app/db"], kept=[b"/app/new"]))
+    shown.confirm(Note("restore.step-put", {"count": 3}))
+    shown.show(reports.outcome_report(LAYOUT, Outcome(), Note("rollback.done", {"count": 3})))
+    shown.show(Report(next_steps=[reports.undo_step(b"/app/", 214, needs_prefix_flag=False)])).check()
+
+
+def test_undo(screen):
+    owner, claim = b"/registry/statefulsets/shop/db", b"/registry/persistentvolumeclaims/shop/data-db-0"
+    plan = ObjectPlan(layout=LAYOUT, objects={}, stranded={claim: owner}, claim_owners={}, unchecked_count=100)
+    shown = screen("balsadm k8s undo namespace shop --at 2h")
+    shown.show(reports.rollback_report(LAYOUT, missing=keys("/registry/secrets/shop/s", 100), changed=[]))
+    shown.show(reports.existing_report(LAYOUT, [owner], reports.Source("2h")))
+    shown.show(reports.objects_report(plan, reports.Source())).confirm(Note("restore.step-put", {"count": 100}))
+    shown.show(reports.outcome_report(LAYOUT, Outcome(), Note("k8s.undone", {"count": 100}))).check()
