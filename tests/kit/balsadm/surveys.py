@@ -10,8 +10,17 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.hosts.transport.interface import Refusal
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, KeyHash, MemberFacts, OpenRepair
-from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
+from balsad.balsadm.survey.readings.host import (
+    Bootstrap,
+    DataState,
+    HostAccess,
+    HostEvidence,
+    Obstacle,
+    Restarts,
+    Rival,
+)
 from tests.kit.balsadm.compared_copies import own_keys
 
 EXAMINED = HostEvidence(access=HostAccess.EXAMINED, host="host", data_dir="/data")
@@ -28,7 +37,17 @@ STATES = {
     "denied": (Health.STOPPED, HostEvidence(access=HostAccess.DENIED, host="host", command="ssh host true")),
     "moved": (Health.DOWN, replace(EXAMINED, data=DataState.PRESENT, addresses_after_move=("10.1.0.9",))),
 }
+FIRST_SETTINGS = {"initial-cluster-state": "new", "initial-cluster": "m1=URL", "initial-cluster-token": "s3cret"}
+BOOTSTRAP = Bootstrap(
+    values=FIRST_SETTINGS,
+    places=dict.fromkeys(FIRST_SETTINGS, "/etc/etcd.env"),
+    start_command="systemctl start --no-block etcd",
+    reset_command="reset it",
+)
+FIRST_LOG = DataPosition(name="m1", cluster_id=1, term=1, index=3, db_revision=1)
 OTHER_STATES = {
+    "new": (Health.STOPPED, replace(EXAMINED, data=DataState.MISSING, bootstrap=BOOTSTRAP)),
+    "forming": (Health.HUNG, replace(EXAMINED, is_running=True, bootstrap=BOOTSTRAP, position=FIRST_LOG, log_index=3)),
     "refused": (Health.STOPPED, replace(STATES["denied"][1], is_refused=True)),
     "firewalled": (Health.STOPPED, replace(EXAMINED, is_running=True)),
     "unvisited": (Health.STOPPED, HostEvidence()),
@@ -190,6 +209,12 @@ EXAMPLES = [
         "recover member m2 --peer-url URL",
     ),
     (with_last(THREE, host=replace(RUNS, full_disk=FULL_DISK)), "disk-full", "df"),
+    (
+        with_last(THREE, host=replace(RUNS, restarts=Restarts(cause="killed", log_command="show log"))),
+        "restarting",
+        "show log",
+    ),
+    (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),
     (survey("up", "up", "off", repair=OpenRepair(id="r", is_running=True)), "operation-running", "status --watch"),
     (survey("up", "up", "empty", repair=OpenRepair(id="r", is_running=False)), "interrupted", "recover resume"),
     (survey("up", "stopped", "empty", repair=replacing("m3")), "stopped", "recover"),

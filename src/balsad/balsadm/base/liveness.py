@@ -12,6 +12,9 @@ from balsad.balsadm.base.timing import TIMING
 
 CRASH_S: Final = 15.0
 """A member that has crashed and still cannot start has usually exited again within this time."""
+RESTART_WINDOW_S: Final = 3600
+RESTARTS_MIN: Final = 2
+"""A member that serves still keeps dying if it has died this often within the window."""
 
 
 class Liveness(Enum):

@@ -69,7 +69,7 @@ def commands() -> list[Command]:
                 "unread": [{"source": str, "about": str, "reason": str}],
                 "diagnoses": [
                     dict.fromkeys(("member", "host", "state", "log_line", "message_id", "log_command", "error"), str)
-                    | {"running": bool, "is_fatal": bool}
+                    | {"running": bool, "is_fatal": bool, "settings": [str], "setting_places": str}
                 ],
             },
         ),

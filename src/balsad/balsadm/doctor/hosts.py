@@ -26,6 +26,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
+from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
@@ -153,6 +154,7 @@ def _check_repairable(
         HostWork(host, "").require_space_to_replace(max(other.size for other in members))
     if installation.stored is not None:
         check_next_start(output, {}, installation, member.version)
+    require_path_access(installation)
     require_rejoins(installation, {}, endpoints)
 
 

@@ -112,7 +112,7 @@ def installed_members(servers: Sequence[EtcdServer]) -> list[InstalledMember]:
     unparsable = (
         replace(server, endpoints=(DEFAULT_LISTEN_URLS["listen-client-urls"],))
         for server in servers
-        if server.manifest and server.settings is None
+        if server.obstacle is not None and not server.endpoints
     )
     members = [member for member in members if member.server.endpoints]
     return members or [InstalledMember(server, is_running=False) for server in unparsable]

@@ -144,7 +144,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
 
 def _start_obstacle(server: EtcdServer) -> Problem | None:
     """Of a member whose settings name no URL. Its environment file may have been deleted or emptied."""
-    if server.settings is None and server.obstacle is not None:
+    if not server.flags and server.obstacle is not None:
         return server.obstacle
     try:
         supervisor_of(MemberHost(name=server.name, service=server.unit)).require_startable()

@@ -13,7 +13,10 @@ def way_out(texts: Texts, situation: Mapping[str, object], command: str, *others
     """The commands of a situation, given by its fields, each below its condition."""
     first = NextStep(Note(texts.variant("situation", situation), situation), command)
     otherwise = Note(texts.otherwise_id({"situation": situation}), {})
-    return [first, *(NextStep(otherwise, other) for other in others if other)]
+    steps = [first, *(NextStep(otherwise, other) for other in others if other)]
+    if start := situation.get("empty_start"):
+        steps.append(NextStep.of("recover.empty-start", str(start)))
+    return steps
 
 
 def alternatives(texts: Texts, commands: Sequence[str]) -> list[NextStep]:

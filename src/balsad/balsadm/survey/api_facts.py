@@ -48,6 +48,7 @@ def initial_facts(sources: Sources) -> Facts:
         now=time.time(),
         title=connection.label,
         recorded_id=sources.session.recorded_id,
+        has_record=bool(sources.session.recorded or sources.session.recorded_id),
         host_names=() if cluster is None else tuple(cluster.settings.get("hosts", {})),
         endpoints=connection.endpoints,
         credentials=connection.etcdctl_credentials,

@@ -17,6 +17,7 @@ from balsad.balsadm.survey.table import (
     best_source,
     blockers,
     clones,
+    first_start,
     history_choice,
     members,
     moved_hosts,
@@ -37,6 +38,7 @@ class Stage(Enum):
 
     OPERATION = "While an operation is unfinished"
     NO_MEMBERS = "If no member is known"
+    FIRST_START = "If no member, copy or backup has data"
     ANY = "With or without a quorum"
     NO_QUORUM = "Without a quorum"
     NEW_CLUSTER = "If only a new cluster can serve again"
@@ -61,6 +63,12 @@ _REFUSED_ACCESS: Final = TableRule(
     (Id.NO_ACCESS, Id.CHANGED_KEY),
     "The members or their certificates are unknown, because ssh or sudo was refused",
     "Get access to the host",
+)
+_OBSTACLES: Final = TableRule(
+    blockers.host_obstacles,
+    (Id.BLOCKED,),
+    "A cause outside the data: a disk, a port, an owner, the program, a setting or a limit",
+    "That cause's fix",
 )
 
 RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
@@ -89,6 +97,15 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Run balsadm on a member's host; put the settings back",
         ),
         _REFUSED_ACCESS,
+    ),
+    Stage.FIRST_START: (
+        _OBSTACLES,
+        TableRule(
+            first_start.unformed,
+            (Id.UNFORMED, Id.NO_DATA),
+            "The cluster has never formed, or its data was removed",
+            "If it is new, correct the cause and start it by hand; otherwise `--from FILE`",
+        ),
     ),
     Stage.ANY: (
         _REFUSED_ACCESS,
@@ -137,12 +154,7 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "Members are stopped, hung or have failed, have their data, and would have a quorum",
             "Start them",
         ),
-        TableRule(
-            blockers.host_obstacles,
-            (Id.BLOCKED,),
-            "A cause outside the data: a disk, a port, an owner, the program, a setting or a limit",
-            "That cause's fix",
-        ),
+        _OBSTACLES,
     ),
     Stage.NO_QUORUM: (
         TableRule(
@@ -241,6 +253,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "`recover member`; `recover reset` if the only member is listed at a wrong peer URL",
         ),
         TableRule(members.full_disks, (Id.DISK_FULL,), "The disk of a serving member is full", "Free space there"),
+        TableRule(
+            members.restarting,
+            (Id.RESTARTING,),
+            "A serving member has died repeatedly within an hour, or its unit never finishes starting",
+            "Correct the cause, and restart it",
+        ),
     ),
     Stage.LAST: (
         TableRule(
@@ -264,6 +282,8 @@ def situations(facts: Facts, answers: Answers | None = None) -> list[Situation]:
         return find(Stage.OPERATION)
     if not facts.members:
         return find(Stage.NO_MEMBERS)
+    if first_start.applies(case):
+        return find(Stage.FIRST_START)
     matching = find(Stage.ANY) + find(Stage.QUORUM if facts.has_quorum else Stage.NO_QUORUM)
     if sources.needs_new_cluster(case):
         matching += find(Stage.NEW_CLUSTER)[:1]  # each of these rules assumes that none before it matches

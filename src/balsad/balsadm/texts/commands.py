@@ -26,7 +26,15 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
         (
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
             *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
-            *("manifest-moved", "manifest-missing", "data-off-volume"),
+            *(
+                "manifest-moved",
+                "manifest-missing",
+                "data-off-volume",
+                "parent-denied",
+                "file-denied",
+                "config-file-missing",
+                "config-file-unparsable",
+            ),
             *(
                 "kubernetes-failed",
                 "no-statefulset",

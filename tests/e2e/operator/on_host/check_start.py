@@ -5,12 +5,14 @@ from __future__ import annotations
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.detection import supervisor_of, survey_host
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from tests.e2e.operator.on_host.this_host import UNIT, install, sh
+from tests.kit.waiting import wait_until
 
 pytest_plugins = ["tests.e2e.operator.on_host.this_host"]
-HOST = MemberHost(name="m1", data_dir="/srv/etcd")
+HOST = MemberHost(name="m1", data_dir="/srv/etcd", is_certain=True)
 SERVICE = "[Service]\nType=exec\nExecStart=/bin/sleep infinity\n"
 BLOCKING = [
     "EnvironmentFile=/srv/gone",
@@ -78,3 +80,30 @@ def test_a_transient_unit_is_refused() -> None:
 
     sh("systemctl stop etcd")
     assert not restarts()
+
+
+@pytest.mark.parametrize("path", ["/srv/closed/a b/data", "/srv/link"])
+@pytest.mark.parametrize("lines", ["", "Group=daemon", "SupplementaryGroups=bin daemon"])
+def test_a_path_is_tested_through_its_parents_with_the_groups_of_the_unit(path: str, lines: str) -> None:
+    install({UNIT: f"{SERVICE}User=nobody\nExecStartPre=/bin/ls '{path}/'\n{lines}\n"})
+    sh("mkdir -p '/srv/closed/a b/data' && chgrp daemon /srv/closed && chmod 750 /srv/closed")
+    sh("ln -sfn '/srv/closed/a b/data' /srv/link")
+
+    assert supervisor_of(HOST).denied_path([path]) == (None if lines else "/srv/closed")
+    assert restarts() == bool(lines)
+
+
+def test_a_unit_that_never_finishes_starting_is_reported() -> None:
+    install({UNIT: f"{SERVICE}Type=notify\nTimeoutStartSec=0\n"})
+    sh("systemctl start --no-block etcd")
+    wait_until(lambda: supervisor_of(HOST).state().running)
+
+    assert find_restarts(HOST).cause == "start-pending"
+
+
+def test_an_invalid_config_file_is_named_with_its_line() -> None:
+    install({UNIT: "[Service]\nExecStart=/usr/bin/etcd --config-file /srv/e.yaml\n", "/srv/e.yaml": "name: a\n b: c\n"})
+
+    (obstacle,) = (server.obstacle for server in survey_host(HOST).servers)
+
+    assert (obstacle.id, obstacle.facts["path"], obstacle.facts["line"]) == ("config-file-unparsable", "/srv/e.yaml", 2)

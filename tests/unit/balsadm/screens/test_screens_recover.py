@@ -99,6 +99,7 @@ CHOICES = {
     "unmounted-disk": lambda: site("up", "up", "unmounted"),
     "partition": lambda: site("up", "up", "cut-off"),
     "no-data": lambda: site("empty", "empty", "empty"),
+    "never-formed": lambda: site("forming", "new", "new"),
     "only-snapshots": only_snapshots,
     "emptied": emptied,
     "four-histories": four_histories,

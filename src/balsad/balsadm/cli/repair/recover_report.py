@@ -128,6 +128,9 @@ def errors_in(findings: Sequence[Finding]) -> list[Finding]:
 
 def persisting(facts: Facts, situation: Situation) -> Situation:
     """The situation after its repair has changed nothing."""
+    hosts = [member.host for member in facts.members if member.name in situation.members]
+    if situation.id is SituationId.FAILED and all(host.setting_places for host in hosts):
+        return replace(situation, id=SituationId.PERSISTS).with_facts(variant="setting")
     logs = [member.host.log_command for member in facts.members if member.name in situation.members]
     command = next(filter(None, logs), "") if situation.command == RECOVER else ""
     return replace(situation, id=SituationId.PERSISTS, command=command).with_facts(variant="log" if command else "")
@@ -142,7 +145,12 @@ def _identity(finding: Finding) -> Hashable:
 
 def _explains(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: bool) -> bool:
     """Whether to show a member's diagnosis with this situation."""
-    if situation.id is SituationId.CLONE:  # its log shows only symptoms, and their advice leads away
+    is_explained = situation.id is SituationId.UNFORMED and situation.facts["variant"] not in (
+        "error",
+        "rejected",
+        "apart",
+    )
+    if situation.id is SituationId.CLONE or is_explained:  # its log shows only symptoms, and their advice leads away
         return False
     is_involved = diagnosis.member in situation.members
     if has_failed:

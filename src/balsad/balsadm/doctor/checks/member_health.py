@@ -11,6 +11,7 @@ its own, such as "exited", gets that of its state.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -34,8 +35,21 @@ def member_down(facts: Facts) -> Iterator[Finding]:
     One ID covers all verdicts, so that a member that hangs, is stopped and catches up raises a single alert.
     """
     for member in facts.members:
-        if (fields := _why_down(member)) is not None:
+        if (fields := _why_not_formed(member, facts) if facts.may_be_new else _why_down(member)) is not None:
             yield Finding(id="member-down", about=member.name, remedy="", facts=fields)
+
+
+def _why_not_formed(member: MemberFacts, facts: Facts) -> dict[str, object]:
+    """Return the fields for a member of a cluster that may be new, where an empty data directory is no fault."""
+    error = next((own.log_line or own.state for own in facts.diagnoses if own.member == member.name), "")
+    host = replace(member.host, data=DataState.PRESENT, lacks_log=False, reason=error)
+    state = Health.NO_QUORUM if host.is_running else Health.STOPPED
+    return {
+        "reason": member.error,
+        "state": state.value,
+        "variant": "data-lost",
+        **host_fields(replace(member, host=host)),
+    }
 
 
 def _why_down(member: MemberFacts) -> dict[str, object] | None:
@@ -100,6 +114,8 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
         return {"id": "log-missing"}
     if host.data in _DATA_TEXTS:
         return {"id": _DATA_TEXTS[host.data]}
+    if host.setting_places:
+        return {"id": "exited", "variant": "setting", "places": host.setting_places}
     if host.has_failed:
         return {"id": "exited"}
     is_visit_incomplete = host.access not in (HostAccess.NOT_VISITED, HostAccess.EXAMINED)

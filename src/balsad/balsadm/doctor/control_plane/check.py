@@ -27,9 +27,9 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     parse_api_server,
 )
 from balsad.balsadm.doctor.control_plane.readiness import await_ready, why_not_ready
+from balsad.balsadm.hosts.model.config_file import describe_parse_error
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
-from balsad.balsadm.hosts.supervisors.static_pod.supervisor import describe_parse_error
 from balsad.balsadm.output.printer import Output
 
 _ROOT: Final = Path("/etc/kubernetes")

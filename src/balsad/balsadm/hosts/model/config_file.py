@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import yaml
 
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.hosts.model.unit import ending_in_newline
 from balsad.base.go.durations import SECOND
 from balsad.base.go.flags import parse_bool, parse_seconds
@@ -67,6 +68,14 @@ def read_values(text: str) -> dict[str, str]:
         elif key not in _KEYS:
             entries[_SETTINGS.get(("", key), str(key))] = value
     return {name: as_flag(value) for name, value in entries.items() if value is not None}
+
+
+def describe_parse_error(path: str, error: Exception, reason: str = "not a valid pod") -> dict[str, Any]:
+    """The facts for a message about a YAML file. They quote nothing of it, because it may hold secrets."""
+    line = 1
+    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
+        line, reason = error.problem_mark.line + 1, str(error.problem)
+    return {"path": path, "line": line, "reason": reason, "command": f"cat -n {quote(path)}"}
 
 
 def yaml_entry(mapping: Any, key: str) -> tuple[Any, Any]:

@@ -10,13 +10,13 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.supervisors.commands import CommandSupervisor
-from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, MemberState, Scan
+from balsad.balsadm.hosts.supervisors.interface import LIFE_EVENTS, LOG_LINES, MemberState, RestartRecord, Scan
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -69,6 +69,13 @@ class ContainerSupervisor(CommandSupervisor):
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._machine.run(_SCRIPT.call("container_log", *self._names, lines)).splitlines()
+
+    def restart_record(self) -> RestartRecord | None:
+        count = self._machine.run(_SCRIPT.call("container_restarts", *self._names))
+        if not count.isdecimal() or int(count) < RESTARTS_MIN:
+            return None
+        log = self._machine.run(_SCRIPT.call("container_events", *self._names, RESTART_WINDOW_S, LIFE_EVENTS))
+        return RestartRecord(count=int(count), lines=log.splitlines())
 
     def log_command(self) -> str:
         runtime, name = self._names

@@ -37,6 +37,11 @@ member's /version, which has no timeout. systemd kills it after 90 s. kubelet do
 to notice that the manifest is gone.
 """
 LOG_LINES: Final = 50
+LIFE_EVENTS: Final = (
+    "configuring peer listeners|ready to serve client requests|signal|fatal|panic| C [|] |out of memory"
+    "|Scheduled restart job|^Started |Failed with result|OOM killer"
+)
+"""A pattern for `grep -E` that selects the lines about the start and the end of a run."""
 Surveyor = Callable[[MemberHost, bool], HostSurvey]
 """Lists the servers on a host. The second argument says whether to ask container runtimes."""
 
@@ -63,6 +68,20 @@ class MemberState:
     """The exit code or signal of its last run, if that has failed."""
     exit_message_id: str = ""
     """The explanation that this has, as if the log had said it."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestartRecord:
+    """What a supervisor knows about the earlier runs of a member that serves."""
+
+    count: int = 0
+    """Its automatic restarts. A reboot and a restart by hand reset the count."""
+    lines: Sequence[str] = ()
+    """The log of the runs within `RESTART_WINDOW_S`. It may be limited to the lines that match `LIFE_EVENTS`."""
+    has_only_last_run: bool = False
+    """Whether `lines` are those of the previous run, which a restart within the window has begun."""
+    is_start_pending: bool = False
+    """Whether the supervisor still waits for the member to become ready."""
 
 
 class ServiceInstaller(ABC):
@@ -181,6 +200,10 @@ class Supervisor(ABC):
         """The last lines of the member's log, oldest first; empty if the supervisor keeps none."""
         return []
 
+    def restart_record(self) -> RestartRecord | None:
+        """None if the supervisor has no record of repeated restarts."""
+        return None
+
     def recent_log(self, period_s: float) -> str | None:
         """The member's log of the last seconds. None if it has to be read beside the member's process."""
         return None
@@ -196,6 +219,10 @@ class Supervisor(ABC):
     def start_command(self) -> str:
         """What the operator types on this machine to start the member; empty if that is unknown."""
         return ""
+
+    def background_start_command(self) -> str:
+        """The same, without waiting for a quorum."""
+        return self.start_command()
 
     def restart_command(self) -> str:
         """The same for a member that runs."""
@@ -277,6 +304,10 @@ class Supervisor(ABC):
     def require_startable(self) -> None:
         """Refuse a member that the supervisor would not start again, whatever its data and settings."""
         return
+
+    def denied_path(self, paths: Sequence[str]) -> str | None:
+        """Find a parent of these paths that the member's user cannot enter, or a file that it cannot read."""
+        return None
 
     def require_helpers(self) -> None:
         """Start what an operation needs on the host besides the member, before anything is stopped."""

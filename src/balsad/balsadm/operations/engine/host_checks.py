@@ -10,6 +10,7 @@ from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import check_same_series, require_can_open
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
+from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.rejoining import UNFORCED, require_intact_files, require_rejoins
 from balsad.balsadm.operations.engine.intent import Intent
 
@@ -45,6 +46,7 @@ def check_host(host: MemberHost, intent: Intent, endpoints: Sequence[str]) -> Fi
         require_intact_files(member)
     elif is_joining:
         supervisor_of(host).require_placeable_data(member)
+        require_path_access(member)
     edits = UNFORCED if host.name in intent.unforced else {}
     require_rejoins(member, change.settings if change else edits, endpoints, may_move=is_joining)
     return check_same_series(member, intent.data_version, intent.former_version) if intent.is_new_cluster else None

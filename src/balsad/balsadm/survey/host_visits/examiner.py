@@ -29,15 +29,21 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import find_embedded_server
 from balsad.balsadm.hosts.wrong_keys import read_wrong_keys
 from balsad.balsadm.survey.host_visits import listeners, obstacles
+from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
 from balsad.balsadm.survey.host_visits.installation_search import ONLY_OTHER_MEMBERS, find_installation
-from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate, with_logged_error
+from balsad.balsadm.survey.host_visits.logged_errors import (
+    is_about_client_certificate,
+    with_logged_error,
+    with_named_settings,
+)
 from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
     is_known_to_be_stopped,
 )
+from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
 from balsad.balsadm.survey.member_files.remote_db import applied_index, read_db
@@ -56,6 +62,7 @@ from balsad.balsadm.texts import Texts
 # The IDs of the problems from `hosts/` that a visit turns into evidence.
 _DATA_OFF_VOLUME: Final = "data-off-volume"
 """A static pod's data directory is on no hostPath volume."""
+_UNREADABLE_SETTINGS: Final = ("config-file-missing", "config-file-unparsable")
 _FILES_DELETED: Final = "files-deleted"
 
 
@@ -113,12 +120,15 @@ class HostExaminer:
         """Examine a host on which the member's installation was not found, or not confirmed."""
         host, diagnosis = installation.host, None
         if installation.server is not None and not member.health.is_serving:
-            diagnosis = self._read_log(host)
+            diagnosis = self._read_log(installation)
 
         evidence = evidence_of_failure(self.texts, host, problem)
         lacks_settings = evidence.access is HostAccess.BLANK or problem.id == ONLY_OTHER_MEMBERS
         if problem.id == _DATA_OFF_VOLUME:  # also if it serves: its data ends with its container
             obstacle = Obstacle(id=problem.id, command=str(problem.facts["command"]), facts=problem.facts)
+            evidence = replace(evidence, obstacle=obstacle)
+        elif problem.id in _UNREADABLE_SETTINGS and not member.health.is_serving:
+            obstacle = obstacles.setting_obstacle(evidence.reason, evidence.command)
             evidence = replace(evidence, obstacle=obstacle)
         elif member.health is Health.UNSTARTED and evidence.access is HostAccess.UNCLEAR and not host.pod:
             # `member add` may have been given another peer URL than the new server has.
@@ -134,6 +144,11 @@ class HostExaminer:
         visit = Visit(
             evidence=replace(_read_settings_and_mounts(installation), is_running=True), installation=installation
         )
+        if self.depth.is_thorough and installation.distribution_service is None:
+            try:
+                visit = visit.with_evidence(restarts=find_restarts(host))
+            except Problem as problem:
+                visit = visit.with_evidence(unread_files=unknown_because(self.texts, problem))
         reads_files = self.depth.is_thorough and not host.pod and installation.server is not None
         if not reads_files:
             return visit
@@ -151,12 +166,13 @@ class HostExaminer:
         host = installation.host
         if host.pod and self.depth is Depth.REPAIR:
             _wait_for_starting_container(host)
-        diagnosis = self._read_log(host)
+        diagnosis = self._read_log(installation)
         if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         basics = replace(
             with_logged_error(_read_settings_and_mounts(installation), diagnosis),
             is_running=has_live_process(member, installation, diagnosis),
+            bootstrap=read_bootstrap(installation, self.texts),
         )
 
         is_unmounted = basics.obstacle is not None  # the only obstacle that `_read_settings_and_mounts` finds
@@ -185,12 +201,12 @@ class HostExaminer:
             has_quorum=self.facts.has_quorum,
         ).run()
 
-    def _read_log(self, host: MemberHost) -> MemberDiagnosis:
+    def _read_log(self, installation: Installation) -> MemberDiagnosis:
         """Read the member's last error. A client's bad certificate is no fault of the member, and is left out."""
-        diagnosis = diagnose_member(host, self.texts)
+        diagnosis = diagnose_member(installation.host, self.texts)
         if is_about_client_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
             return replace(diagnosis, log_line="", message_id="")
-        return diagnosis
+        return with_named_settings(diagnosis, installation.next_start, self.texts)
 
 
 def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
@@ -202,7 +218,7 @@ def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
 
 def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Visit:
     """Build the result. Beside an obstacle, a logged error about the data is dropped: its repair would not help."""
-    if evidence.obstacle is not None and diagnosis.message_id in DATA_MESSAGES:
+    if evidence.obstacle is not None and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
         diagnosis = replace(diagnosis, message_id="")
     return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
 

@@ -14,17 +14,37 @@ import re
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.output.terminal import printable
+from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
+from balsad.balsadm.survey.logs.named_settings import describe_places, find_named_settings
 from balsad.balsadm.survey.readings.host import HostEvidence
+from balsad.balsadm.texts import Texts
 
 # The IDs of etcd's log messages, from `survey/logs/etcd_messages.py`.
 _SETTINGS_MESSAGES: Final = frozenset(
-    {"flag-invalid", "file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
+    {"flag-invalid", "flag-unknown", "flag-shadowed", "advertise-needed", "election-too-short"}
+    | {"file-not-accessible", "address-in-use", "unit-not-started", "read-only-disk"}
+    | {"listen-needs-ip", "tls-without-key-pair", "certificate-key-mismatch"}
 )
 """Exits that replacing the member's data would not prevent."""
+_DATA_SETTINGS: Final = frozenset({"data-dir", "wal-dir"})
+"""An error that names only these may be about the files there."""
+_BEFORE_DATA: Final = re.compile(r"failed to verify flags|error verifying flags|\b(tls|x509): ")
+"""etcd checks its flags and loads its certificates whatever its data is."""
 _CERTIFICATE_MESSAGES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
 """Finds HOST in Go's errors `certificate is valid for A, not HOST` and `cannot validate certificate for HOST`."""
+
+
+def with_named_settings(diagnosis: MemberDiagnosis, server: EtcdServer | None, texts: Texts) -> MemberDiagnosis:
+    """Add the settings that a fatal line names or quotes, and where they are stored."""
+    if not diagnosis.is_fatal or diagnosis.message_id in DATA_MESSAGES or server is None or server.settings is None:
+        return diagnosis
+    names = find_named_settings(diagnosis.log_line, server.settings)
+    places = describe_places(texts, server.settings, names, server.source)
+    return replace(diagnosis, settings=tuple(names), setting_places=printable(places, keep=""))
 
 
 def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> HostEvidence:
@@ -41,9 +61,15 @@ def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Hos
     return replace(
         evidence,
         has_failed=True,
-        has_failed_on_settings=diagnosis.message_id in _SETTINGS_MESSAGES,
+        has_failed_on_settings=_is_about_settings(diagnosis),
+        setting_places=diagnosis.setting_places,
         reason=diagnosis.log_line or diagnosis.state,  # a killed process logs nothing
     )
+
+
+def _is_about_settings(diagnosis: MemberDiagnosis) -> bool:
+    is_known = diagnosis.message_id in _SETTINGS_MESSAGES or bool(_BEFORE_DATA.search(diagnosis.log_line))
+    return is_known or not _DATA_SETTINGS.issuperset(diagnosis.settings)
 
 
 def is_about_client_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset[str]) -> bool:

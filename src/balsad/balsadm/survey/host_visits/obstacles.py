@@ -11,6 +11,7 @@ import posixpath
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -22,6 +23,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
+from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.placement import denied_file
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.rejoining import require_rejoins
@@ -108,6 +110,7 @@ def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
     supervisor = supervisor_of(installation.host)
     try:
         supervisor.require_startable()
+        require_path_access(installation)
         require_rejoins(installation, {}, ())
         require_program(installation)
     except HostUnreachable:
@@ -116,8 +119,15 @@ def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
         commands = commands_in(problem.id, problem.facts)
         command = commands[0] if commands else supervisor.log_command()
         reason = texts(f"problem.{problem.id}", **problem.facts)
-        return Obstacle(id="setting", command=command, facts={"reason": reason})
+        return setting_obstacle(reason, command)
     return None
+
+
+def setting_obstacle(refusal: str, command: str) -> Obstacle:
+    """Turn the text of a refusal into an obstacle, whose command is printed separately."""
+    return Obstacle(
+        id="setting", command=command, facts={"reason": without_advice(refusal.removesuffix(command).rstrip())}
+    )
 
 
 def data_nearby(host: MemberHost) -> str:

@@ -35,6 +35,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "advertised-urls-differ": (
         "but missing from --initial-advertise-peer-urls",
         "but missing from --initial-cluster=",
+        "--initial-cluster must include",
     ),
     "duplicate-name": (
         "two member with same name found",
@@ -224,7 +225,14 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "membership: too many learner members in cluster",
         "discovery failed*too many learner members in cluster",
     ),
-    "unit-timeout": ("operation timed out. Terminating", "timed out. Terminating", "timed out. Killing"),
+    "unit-timeout": (
+        "operation timed out. Terminating",
+        "timed out. Terminating",
+        "timed out. Killing",
+        "Failed with result 'timeout'",
+        "failed because a timeout was exceeded",
+    ),
+    "readiness-unreported": ("Got notification message from PID * but reception only permitted for main PID",),
     "disk-full": ("no space left on device",),
     "too-many-files": ("too many open files", "file descriptor limit of etcd process is too low"),
     "foreign-history": ("has another history than this member",),
@@ -299,7 +307,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
     "endpoint-unhealthy": ("is unhealthy: failed to commit proposal",),
     # Connections and certificates.
     "connection-refused": ("connection refused",),
-    "cluster-unavailable": ("etcd cluster is unavailable or misconfigured",),
+    "cluster-unavailable": ("etcd cluster is unavailable or misconfigured", "exceeded header timeout"),
     "authority-unknown": ("certificate signed by unknown authority", "unknown certificate authority"),
     "certificate-expired": ("certificate has expired or is not yet valid", "tls: expired certificate"),
     "certificate-names": (
@@ -322,6 +330,22 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "rejected connection",
     ),
     # Fatal messages that name no cause; see `messages.GENERIC`.
+    "service-failed": (
+        "Job for *.service",
+        "Failed with result",
+        "Main process exited, code=",
+        "Start request repeated too quickly",
+        "Failed to start etcd.service",
+        "systemd[1]: Failed to start",
+        "entered failed state",
+        "Active: failed (Result:",
+        "activating (auto-restart)",
+        "Unable to start service",
+        "Unable to restart service",
+        "FAILED - RETRYING:*etcd",
+        "etcd : Configure | Wait for etcd",
+        "etcd : wait for etcd up",
+    ),
     "start-failed": (
         "discovery failed",
         "listener failed",

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import IntEnum, auto
 from typing import Final
@@ -28,7 +28,8 @@ _LINE_CHARACTERS_MAX: Final = 20_000
 _FATAL: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE)
 """A fatal line: in a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
 _NOT_STARTED: Final = re.compile(
-    r"failed to verify flags|flag provided but not defined|invalid (boolean )?value .* for "
+    r"(failed to verify|error verifying) flags|flag provided but not defined|invalid (boolean )?value .* for "
+    r"|unexpected error setting up "
 )
 """etcd reports these without a fatal level."""
 _GO_PANIC: Final = re.compile(r"(?:^|\s)panic: (.+?)(?: \[recovered.*)?$")
@@ -90,6 +91,7 @@ _IDS_BY_RANK: Final = {
         "canceled",
         "stopped",
         "unit-timeout",
+        "service-failed",
         "timeout-due-to-leader-fail",
         "timeout-due-to-connection-lost",
         "timeout-wait-applied-index",
@@ -147,9 +149,26 @@ def rank_messages(text: str) -> list[LoggedMessage]:
     entries = _collect_messages(text)
     if not entries and len(text) <= _LINE_CHARACTERS_MAX:
         return [LoggedMessage(message, text, count=1) for message in find_messages(text)]
+    if _has_timed_out_with_leader(text):
+        entries = _with_unreported_readiness(entries)
     informative = [entry for entry in entries if not _is_redundant(entry, entries)]
     informative.sort(key=lambda entry: (entry.is_past, entry.rank))  # stable, so the more recent stays first
     return informative[:SHOWN_MAX]
+
+
+def _has_timed_out_with_leader(text: str) -> bool:
+    """Whether the last run that a start timeout has ended was not waiting for other members."""
+    before, _, _ = text.rpartition("tart operation timed out")
+    run = _STARTING.split(before)[-1]
+    return _SERVING in run or "became leader" in run or "elected leader" in run
+
+
+def _with_unreported_readiness(entries: Sequence[LoggedMessage]) -> list[LoggedMessage]:
+    """Explain the start timeout by its cause."""
+    cause = Message("readiness-unreported", "start operation timed out")
+    others = [entry for entry in entries if entry.message.id not in ("unit-timeout", cause.id, _SIGNALLED)]
+    timeouts = [entry for entry in entries if entry.message.id == "unit-timeout"]
+    return [replace(entry, message=cause, is_exit=True) for entry in timeouts] + others
 
 
 def _collect_messages(text: str) -> list[LoggedMessage]:
@@ -160,7 +179,7 @@ def _collect_messages(text: str) -> list[LoggedMessage]:
     for line, messages in _search_backwards(text):
         log_end = log_end or _parse_time(line)
         for message in messages:
-            is_exit = message.id in _EXITS or bool(_FATAL.search(line))
+            is_exit = message.id in _EXITS or bool(_FATAL.search(line) or _NOT_STARTED.search(line))
             entry = entries.get(message.id)
             if entry is None:
                 entry = entries[message.id] = LoggedMessage(message, line, _parse_time(line), is_exit=is_exit)
@@ -189,6 +208,10 @@ def _is_redundant(entry: LoggedMessage, entries: Sequence[LoggedMessage]) -> boo
     if entry.message.id not in GENERIC:
         return False
     exits = [other for other in entries if other.is_exit and other.is_past == entry.is_past]
+    if entry.message.id == "service-failed":  # it only refers to the log
+        return any(other is not entry for other in exits) or any(
+            other.message.id == "unit-timeout" for other in entries
+        )
     return any(other.message.id not in GENERIC for other in exits)
 
 

@@ -51,9 +51,18 @@ class MemberDiagnosis:
     message_id: str = ""
     """Selects the explanation of `log_line`; empty for an unknown message."""
     is_fatal: bool = False
+    settings: tuple[str, ...] = ()
+    """The settings that a fatal `log_line` names or quotes."""
+    setting_places: str = ""
+    """Where they are stored."""
     log_command: str = ""
     error: str = ""
     """Why the state or the log could not be read."""
+
+    @property
+    def explained_id(self) -> str:
+        """`message_id`, unless its explanation would only refer to the line itself."""
+        return "" if self.message_id == "start-failed" else self.message_id
 
 
 def describe_diagnoses(
@@ -66,7 +75,7 @@ def describe_diagnoses(
     """
     by_cause: dict[str, list[MemberDiagnosis]] = {}
     for diagnosis in diagnoses:
-        cause = diagnosis.message_id or without_time(diagnosis.log_line) or diagnosis.state
+        cause = diagnosis.explained_id or without_time(diagnosis.log_line) or diagnosis.state
         by_cause.setdefault(cause, []).append(diagnosis)
 
     items: list[Item] = []
@@ -81,10 +90,12 @@ def describe_diagnoses(
             items.append(Brief(Note("diagnosis.logs", {"members": members, "line": line})))
         elif first.state and not line:
             items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
-        if first.message_id:
+        if first.explained_id:
             items.append(Indented(Note(f"means.{first.message_id}", {})))
             if not (has_way_out and _REPAIR.search(texts(f"do.{first.message_id}"))):
                 items.append(Indented(Note(f"do.{first.message_id}", {})))
+        elif first.setting_places:
+            continue
         elif first.log_command and first.log_command not in known and (line or not has_way_out):
             items.append(Brief(NextStep.of("diagnosis.log-of", first.log_command, member=first.member)))
     return items

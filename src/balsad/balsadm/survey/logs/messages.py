@@ -35,6 +35,7 @@ _ENVIRONMENT: Final = frozenset(
 )
 """Faults of the host, which etcd reports inside messages such as "failed to open database"."""
 _OF_ANY_PROGRAM: Final = _ENVIRONMENT | {
+    *("service-failed", "unit-timeout"),
     *("address-in-use", "connection-refused", "deadline-exceeded", "patroni-no-etcd", "message-too-large"),
     *("authority-unknown", "certificate-expired", "certificate-names", "certificate-refused"),
 }
@@ -57,7 +58,7 @@ _SUPERSEDED: Final = {
     "gateway-off": ("patroni-no-etcd",),
 }
 """A text that has the message on the left is not also explained by the vaguer ones on the right."""
-GENERIC: Final = frozenset({"start-failed", "internal-error"})
+GENERIC: Final = frozenset({"start-failed", "internal-error", "service-failed"})
 """Explained only if the text has no other known message."""
 
 

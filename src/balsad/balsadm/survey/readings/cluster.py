@@ -25,7 +25,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.copies.model import DataCopy
-from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence, Rival, Stranger
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, HostEvidence, Rival, Stranger
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.protection.health import BackupHealth
@@ -241,6 +241,8 @@ class Facts:
     title: str = ""
     recorded_id: str = ""
     """The cluster ID in the cluster file; empty if it has none."""
+    has_record: bool = False
+    """Whether balsadm has seen this cluster serve."""
     host_names: tuple[str, ...] = ()
     """The names in the cluster file's `hosts`."""
     endpoints: tuple[str, ...] = ()
@@ -326,6 +328,26 @@ class Facts:
     @property
     def has_quorum(self) -> bool:
         return self.state not in (None, ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
+
+    @property
+    def may_be_new(self) -> bool:
+        """Whether nothing shows that the cluster has ever had data."""
+        return self.has_no_data and not self.has_record
+
+    @property
+    def has_no_data(self) -> bool:
+        """Whether every host was searched, and no member, copy or backup has a key."""
+        if self.has_quorum or not self.are_copies_read:
+            return False
+        if self.restorable_revision or self.unknown_backups:
+            return False
+        if any(copy.revision > EMPTY_REVISION for copy in self.copies):
+            return False
+        for host in (member.host for member in self.members):
+            is_empty = host.data is DataState.MISSING or host.has_only_bootstrap_data
+            if not is_empty or host.bootstrap is None:
+                return False
+        return True
 
     @property
     def newest_backups(self) -> BackupHealth | None:

@@ -65,6 +65,28 @@ class Obstacle:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Restarts:
+    """A serving member keeps dying. `cause` selects the text `situation.restarting.CAUSE`."""
+
+    cause: str
+    count: int = 0
+    log_line: str = ""
+    log_command: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Bootstrap:
+    """The settings with which a member without data would form a cluster. The token is never shown."""
+
+    values: Mapping[str, str] = field(repr=False)
+    places: Mapping[str, str]
+    """By setting: where it is stored; empty if it has its default."""
+    start_command: str
+    reset_command: str
+    """Stops the member, and moves aside the files in which its first start has recorded these settings."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class HostEvidence:
     """The result of a visit to one member's host. Only the first group is meaningful unless `access` is EXAMINED."""
 
@@ -91,6 +113,8 @@ class HostEvidence:
     """Whether its last run ended with a fatal error."""
     has_failed_on_settings: bool = False
     """Whether that error is known to have nothing to do with its data."""
+    setting_places: str = ""
+    """Where the settings are stored that this error names."""
     logs_rejection: bool = False
     """Whether it logs that a peer's certificate is from an unknown CA."""
     has_bad_certificate: bool = False
@@ -105,6 +129,8 @@ class HostEvidence:
     peer_listen_urls: tuple[str, ...] = ()
     addresses_after_move: tuple[str, ...] = ()
     """The host's addresses, only if it no longer has the one at which the member listens."""
+    bootstrap: Bootstrap | None = None
+    """It is read only for a member that does not serve."""
     forces_new_cluster: bool = False
     """Whether its next start would remove all other members."""
 
@@ -139,10 +165,22 @@ class HostEvidence:
     """Its db file or its WAL, if that was deleted since its start."""
     full_disk: Obstacle | None = None
     """Set if its disk is full, so that it exits when one of its files must grow."""
+    restarts: Restarts | None = None
 
     @property
     def has_empty_store(self) -> bool:
         return self.revision == EMPTY_REVISION
+
+    @property
+    def has_only_bootstrap_data(self) -> bool:
+        """Whether its files show that it has been started, but has never had a leader or a key."""
+        position = self.position
+        if position is None or position.has_applied_writes:
+            return False
+        if not position.has_log:
+            return self.lacks_log and self.has_empty_store and not position.members
+        # The first members are entries of term 1. A restored member's log begins with a snapshot instead.
+        return position.term <= 1 and not position.begins and position.db_index <= position.index
 
     @property
     def is_hidden_from_clients(self) -> bool:

@@ -56,7 +56,7 @@ def best_copy(case: Case) -> Iterator[Situation]:
     elif top_ranked.is_trusted:
         situation = replace(_from_other_copy(case, top_ranked), otherwise=_second_choice(case, copies))
     else:  # another user could have written this file, so it is only shown
-        situation = _ask_for_file(case)
+        situation = ask_for_file(case)
 
     # Show the copies only if the operator has a choice. Among survivors, the rebuild takes the newest log.
     has_alternatives = len(copies) > 1 and not all(map(is_survivor, copies))
@@ -68,7 +68,7 @@ def best_copy(case: Case) -> Iterator[Situation]:
 
 def no_source(case: Case) -> Iterator[Situation]:
     """Ask for a file to restore. This is the last rule, and always matches."""
-    yield _ask_for_file(case)
+    yield ask_for_file(case)
 
 
 def _from_survivors(case: Case) -> RecoverQuorum:
@@ -97,7 +97,7 @@ def _from_other_copy(case: Case, best: DataCopy) -> Situation:
     return repaired_by(action, SituationId.ONLY_DAMAGED_DATA, best.name)
 
 
-def _ask_for_file(case: Case) -> Situation:
+def ask_for_file(case: Case) -> Situation:
     # Settings lack the members that were added later, and one of those may have the data.
     is_from_settings = not any(member.has_id for member in case.facts.members)
     otherwise = recover_with("--endpoints", "URL") if is_from_settings else ""

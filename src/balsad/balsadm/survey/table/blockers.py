@@ -55,7 +55,7 @@ def skipping_members(case: Case) -> Iterator[Situation]:
     """
     members = [member for member in case.facts.members if member.host.skips_entries]
     if members:
-        command = _on_each_host(member.host.stop_command for member in members)
+        command = on_each_host(member.host.stop_command for member in members)
         yield Situation(SituationId.SKIPS_WRITES, names_of(members), command, otherwise=RECOVER)
 
 
@@ -68,10 +68,10 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
         if only is None or obstacle.id == only:
             commands_by_kind.setdefault(obstacle.id, {})[member.name] = obstacle.command
     for by_member in commands_by_kind.values():
-        yield Situation(SituationId.BLOCKED, tuple(by_member), _on_each_host(by_member.values()), otherwise=RECOVER)
+        yield Situation(SituationId.BLOCKED, tuple(by_member), on_each_host(by_member.values()), otherwise=RECOVER)
 
 
-def _on_each_host(commands: Iterable[str]) -> str:
+def on_each_host(commands: Iterable[str]) -> str:
     """Join commands into one line that begins with the command for this machine."""
     distinct = dict.fromkeys(command for command in commands if command)
     return "; ".join(sorted(distinct, key=lambda line: line.startswith(("ssh ", "sudo ssh "))))

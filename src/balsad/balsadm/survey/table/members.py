@@ -10,8 +10,10 @@ Each rule takes the result of a survey and the operator's flags (`Case`), and yi
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.table.actions import (
@@ -159,6 +161,20 @@ def full_disks(case: Case) -> Iterator[Situation]:
         if (disk := member.host.full_disk) is not None:
             facts = {"host": member.host.host, **disk.facts}
             yield Situation(SituationId.DISK_FULL, (member.name,), disk.command, facts=facts)
+
+
+def restarting(case: Case) -> Iterator[Situation]:
+    """Report the members that serve now, but keep dying. Those with the same cause share a situation."""
+    by_cause: dict[str, Situation] = {}
+    for member in case.having(Condition.SERVING):
+        if (restarts := member.host.restarts) is None:
+            continue
+        facts = {"variant": restarts.cause, "count": restarts.count, "line": restarts.log_line}
+        first = by_cause.get(restarts.cause, Situation(SituationId.RESTARTING, (), restarts.log_command, facts=facts))
+        names = (*first.members, member.name)
+        restart = command_line("balsadm", "restart", *names)
+        by_cause[restarts.cause] = replace(first, members=names, otherwise=restart)
+    yield from by_cause.values()
 
 
 def healthy_or_unexplained(case: Case) -> Iterator[Situation]:

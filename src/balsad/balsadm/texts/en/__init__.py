@@ -29,6 +29,7 @@ from balsad.balsadm.texts.en import (
     schedule,
     situations,
     space,
+    starts,
     ui,
     upgrade,
 )
@@ -50,6 +51,7 @@ TEXTS: Final[dict[str, str]] = {
     **pods.TEXTS,
     **doctor.TEXTS,
     **situations.TEXTS,
+    **starts.TEXTS,
     **messages.TEXTS,
     **audit.TEXTS,
     **guard.TEXTS,

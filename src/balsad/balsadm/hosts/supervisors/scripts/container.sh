@@ -20,3 +20,9 @@ container_state() { $1 inspect --format '{{.State.Status}} {{.State.ExitCode}}' 
 
 # RUNTIME NAME LINES
 container_log() { $1 logs --tail "$3" "$2" 2>&1; }
+
+# RUNTIME NAME
+container_restarts() { $1 inspect --format '{{.RestartCount}}' "$2"; }
+
+# RUNTIME NAME SECONDS PATTERN
+container_events() { $1 logs --since "$3s" "$2" 2>&1 | grep -a -E "$4" | tail -n 1000; }

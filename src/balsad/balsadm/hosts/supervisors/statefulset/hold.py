@@ -15,7 +15,7 @@ from functools import cached_property
 from itertools import takewhile
 from typing import Final
 
-from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import Membership
@@ -23,7 +23,14 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
-from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, STOP_WAIT_S, MemberState, Supervisor, Surveyor
+from balsad.balsadm.hosts.supervisors.interface import (
+    LOG_LINES,
+    STOP_WAIT_S,
+    MemberState,
+    RestartRecord,
+    Supervisor,
+    Surveyor,
+)
 from balsad.balsadm.hosts.supervisors.statefulset import bitnami
 from balsad.balsadm.hosts.supervisors.statefulset.claim_marks import ClaimMarks
 from balsad.balsadm.hosts.supervisors.statefulset.installation import describe_pod, survey_pod
@@ -142,6 +149,20 @@ class PodSupervisor(Supervisor):
         path, api = f"pods/{self._pod_name}/log?container={container}&tailLines={lines}", self._statefulset.api
         is_restarting = self._statefulset.running_container(pod) and self._statefulset.crashes(pod)
         return ((api.text(f"{path}&previous=true") if is_restarting else "") or api.text(path)).splitlines()
+
+    def restart_record(self) -> RestartRecord | None:
+        statefulset, pod = self._statefulset, self._pod()
+        if pod is None:
+            return None
+        status = statefulset.container_status(pod)
+        count, last = status.get("restartCount", 0), status.get("lastState", {}).get("terminated", {})
+        # A reboot of the node ends a container for an unknown reason.
+        if count < RESTARTS_MIN or not last.get("startedAt") or "Unknown" in last.get("reason", ""):
+            return None
+        if statefulset.age_s(last["startedAt"]) > RESTART_WINDOW_S:
+            return None
+        log = statefulset.api.text(f"pods/{self._pod_name}/log?container={status['name']}&previous=true")
+        return RestartRecord(count=count, lines=[*log.splitlines(), last.get("reason", "")], has_only_last_run=True)
 
     def log_command(self) -> str:
         return self._statefulset.log_command(self._pod_name, f"--tail={LOG_LINES}")

@@ -12,19 +12,28 @@ import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 import yaml
 
+from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.hosts.files import START_MARK, exists, kept_path, read_file, without_start_mark
+from balsad.balsadm.hosts.model.config_file import describe_parse_error
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.balsadm.hosts.processes import Process
-from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, STOP_WAIT_S, MemberState, Scan
+from balsad.balsadm.hosts.supervisors.interface import (
+    LIFE_EVENTS,
+    LOG_LINES,
+    STOP_WAIT_S,
+    MemberState,
+    RestartRecord,
+    Scan,
+)
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.balsadm.hosts.transport.probe import Probe
@@ -89,6 +98,17 @@ class StaticPodSupervisor(ShellSupervisor):
         path = self._log_path()
         text = self._machine.run(_KUBELET.call("tail", "-n", lines, path)) if path else ""
         return [_RUNTIME_PREFIX.sub("", line) for line in text.splitlines()]
+
+    def restart_record(self) -> RestartRecord | None:
+        """The kubelet names each log after its count of restarts, and keeps that of the previous run."""
+        directory, name = os.path.split(self._log_path())
+        count = name.removesuffix(".log")
+        if not count.isdecimal() or int(count) < RESTARTS_MIN:
+            return None
+        previous = f"{directory}/{int(count) - 1}.log"
+        log = self._machine.run(_KUBELET.call("recent_run", previous, RESTART_WINDOW_S, LIFE_EVENTS))
+        lines = [_RUNTIME_PREFIX.sub("", line) for line in log.splitlines()]
+        return RestartRecord(count=int(count), lines=lines, has_only_last_run=True)
 
     def log_command(self) -> str:
         path = self._log_path()
@@ -186,14 +206,6 @@ def _read_absent_pod(probe: Probe) -> EtcdServer | None:
     command = "grep -rlsI -e --listen-peer-urls /etc /root /home /tmp"
     obstacle = Problem("manifest-missing", code=REFUSED, manifest=manifest, command=command)
     return EtcdServer(name="etcd", endpoints=(), source=manifest, manifest=manifest, obstacle=obstacle)
-
-
-def describe_parse_error(path: str, error: Exception) -> dict[str, Any]:
-    """The facts for a message about a manifest. They quote nothing of it, because it may hold secrets."""
-    line, reason = 1, "not a valid pod"
-    if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark is not None:
-        line, reason = error.problem_mark.line + 1, str(error.problem)
-    return {"path": path, "line": line, "reason": reason, "command": f"cat -n {quote(path)}"}
 
 
 def _obstacle(probe: Probe, pod: EtcdServer, pods: Sequence[EtcdServer]) -> Problem | None:

@@ -15,22 +15,23 @@ from functools import cache, partial
 from pathlib import PurePosixPath
 from typing import Final
 
-from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.files import is_packaged
 from balsad.balsadm.hosts.model import unit
+from balsad.balsadm.hosts.model.config_file import describe_parse_error, read_values
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
-from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, MemberState, Scan
+from balsad.balsadm.hosts.supervisors.interface import LIFE_EVENTS, LOG_LINES, MemberState, RestartRecord, Scan
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
-from balsad.balsadm.hosts.supervisors.systemd.unit_start import require_startable
+from balsad.balsadm.hosts.supervisors.systemd.unit_start import find_denied_path, require_startable
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -91,11 +92,27 @@ class SystemdSupervisor(ShellSupervisor):
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._run("unit_log", lines).splitlines()
 
+    def restart_record(self) -> RestartRecord | None:
+        """systemd counts restarts from version 235 on."""
+        report = unit.Report(self._run("unit_restarts"))
+        count = int(report["NRestarts"] or 0)
+        if report["SubState"] == "start":
+            return RestartRecord(count=count, is_start_pending=True)
+        if count < RESTARTS_MIN:
+            return None
+        lines = self._run("unit_events", RESTART_WINDOW_S, LIFE_EVENTS).splitlines()
+        if report["Type"] != "notify":  # "Started" then does not mean that it has served
+            lines = [line for line in lines if not line.startswith("Started ")]
+        return RestartRecord(count=count, lines=lines)
+
     def log_command(self) -> str:
         return self._typed("journalctl", "-n", str(LOG_LINES), "-u")
 
     def start_command(self) -> str:
         return self._typed("systemctl", "start")
+
+    def background_start_command(self) -> str:
+        return self._typed("systemctl", "start", "--no-block")
 
     def restart_command(self) -> str:
         return self._typed("systemctl", "restart")
@@ -114,6 +131,9 @@ class SystemdSupervisor(ShellSupervisor):
 
     def require_startable(self) -> None:
         require_startable(self.host)
+
+    def denied_path(self, paths: Sequence[str]) -> str | None:
+        return find_denied_path(self.host, paths)
 
     def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
         super().change_files(files, stamp, undo=undo)
@@ -180,6 +200,8 @@ def _describe_unit(probe: Probe, name: str, report: unit.Report) -> EtcdServer:
     server = EtcdServer(name="", endpoints=()) if settings is None else describe_server(settings)
     if settings is not None and _hides_directories(settings, report, probe.text("script", name)):
         server = replace(server, data_dir="", wal_dir="")
+    if settings is not None and report["ActiveState"] != "active" and not probe.sections["denied"]:
+        server = replace(server, obstacle=_config_file_obstacle(settings, report))
     if report["NeedDaemonReload"] == "yes":
         obstacle = Problem("unit-not-reloaded", code=REFUSED, service=report["Id"], command="systemctl daemon-reload")
         server = replace(server, obstacle=obstacle)
@@ -191,6 +213,25 @@ def _describe_unit(probe: Probe, name: str, report: unit.Report) -> EtcdServer:
         is_stopped=report["ActiveState"] == "inactive",
         dependents=tuple(sorted(set(probe.text("dependents", name).split()))),
     )
+
+
+def _config_file_obstacle(settings: UnitSettings, report: unit.Report) -> Problem | None:
+    """Find a config file that is missing or invalid, and so hides all settings of the member."""
+    path = settings.config_path
+    if not path or not settings.is_direct:
+        return None
+    if path not in settings.files:
+        if report["ActiveState"] == "inactive":  # the unit may be unused, or create the file at its start
+            return None
+        command = shlex.join(["systemctl", "cat", report["Id"]])
+        return Problem("config-file-missing", code=REFUSED, path=path, service=report["Id"], command=command)
+    try:
+        read_values(settings.files[path])
+    except PARSE_ERRORS as error:
+        return Problem(
+            "config-file-unparsable", code=REFUSED, **describe_parse_error(path, error, "not a YAML mapping")
+        )
+    return None
 
 
 def _hides_directories(settings: UnitSettings, report: unit.Report, script: str) -> bool:

@@ -38,6 +38,20 @@ def require_startable(host: MemberHost) -> None:
         raise Problem("unit-cannot-start", code=REFUSED, **facts)
 
 
+def find_denied_path(host: MemberHost, paths: Sequence[str]) -> str | None:
+    """Test paths with the user and the groups of the unit. Raises Problem."""
+    machine = machine_of(host)
+    report = unit.Report(machine.run(_SCRIPT.call("systemctl", "show", "--", host.service)))
+    has_other_view = report["DynamicUser"] == "yes" or any(report[name] for name in _MAPPINGS)
+    is_privileged = "cap_dac" in report["AmbientCapabilities"] or re.search(
+        r"flags=[^;]*(privileged|setuid)", report["ExecStartEx"]
+    )
+    if not report["User"] or has_other_view or is_privileged:
+        return None
+    identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
+    return machine.run(_SCRIPT.call("denied_path", *paths, **identity)) or None
+
+
 def _unit_tests(report: unit.Report) -> Iterator[_Test]:
     for name in ("RefuseManualStart", "RefuseManualStop"):
         if report[name] == "yes":

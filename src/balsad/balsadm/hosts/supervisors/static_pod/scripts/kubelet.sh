@@ -56,3 +56,13 @@ has_image() {
 
 # PREFIX CONTAINER. The newest log comes first.
 container_logs() { ls -t "/var/log/pods/$1"*/"$2"/*.log 2> /dev/null || :; }
+
+# LOG SECONDS PATTERN. Prints nothing unless the run began within that time. The kubelet counts a reboot as a restart,
+# so the run must also have begun well after the boot.
+recent_run() {
+    began=$(head -n 1 "$1" 2> /dev/null | cut -d ' ' -f 1 | grep .) && began=$(date -d "$began" +%s) || return 0
+    age=$(($(date +%s) - began))
+    if [ "$age" -lt "$2" ] && [ $((age + 180)) -lt "$(cut -d . -f 1 /proc/uptime)" ]; then
+        grep -a -E "$3" "$1" | tail -n 1000
+    fi
+}

@@ -48,6 +48,15 @@ restart_etcd() { restart_unit; }
 
 unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus -p Job -- "$unit"; }
 unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
+# etcd responds to clients a moment before it reports that it is ready.
+unit_restarts() {
+    for _ in 1 2 3 4 5; do
+        if [ "$(systemctl show -p SubState -- "$unit")" = SubState=start ]; then sleep 1; else break; fi
+    done
+    systemctl show -p SubState -p NRestarts -p Type -- "$unit"
+}
+# SECONDS PATTERN
+unit_events() { journalctl -q --no-pager -o cat --since "-$1s" -u "$unit" | grep -a -E "$2" | tail -n 1000; }
 inactive_units() { for other; do systemctl is-active -q -- "$other" || echo "$other"; done; }
 unit_enablement() { systemctl is-enabled -- "$unit" 2> /dev/null || :; }
 reload_units() { systemctl daemon-reload; }

@@ -1,0 +1,68 @@
+"""Decides whether a member that serves now keeps dying, from its supervisor's record.
+
+Only a run that has served, and that the supervisor has replaced by itself, is a death:
+
+    runs, oldest first                   restarts counted   deaths
+    served, served, (serves)             2                  2
+    served, served, (serves)             0                  0: reboots, or restarts by hand
+    served, failed, failed, (serves)     3                  1: the failed starts have been repaired
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.base.liveness import RESTARTS_MIN
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.interface import RestartRecord
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
+from balsad.balsadm.survey.logs.messages import find_messages
+from balsad.balsadm.survey.readings.host import Restarts
+
+_RESTART_BY_SYSTEMD: Final = "Scheduled restart job"
+_START_OF_ETCD: Final = "configuring peer listeners"
+_SERVING: Final = re.compile("ready to serve client requests|^Started ")
+_LAST_LINES: Final = 300
+
+
+def find_restarts(host: MemberHost) -> Restarts | None:
+    """Ask the member's supervisor. Raises Problem."""
+    if not (host.is_certain or host.start or host.pod or host.manifest):
+        return None
+    supervisor = supervisor_of(host)
+    record = supervisor.restart_record()
+    if record is None or (restarts := judge_restarts(record)) is None:
+        return None
+    return replace(restarts, log_command=supervisor.log_command())
+
+
+def judge_restarts(record: RestartRecord) -> Restarts | None:
+    """Return the number of deaths and the cause of the last; None if there are too few."""
+    if record.is_start_pending:
+        return Restarts(cause="start-pending", count=record.count)
+    runs = [record.lines] if record.has_only_last_run else _ended_runs(record.lines)[::-1][: record.count]
+    deaths = [run for run in runs if any(map(_SERVING.search, run))]
+    count = len(deaths) + record.has_only_last_run
+    if count < RESTARTS_MIN:
+        return None
+
+    end = deaths[0][-_LAST_LINES:]
+    exit_line = with_log(MemberDiagnosis(member="", host=""), end)
+    if exit_line.is_fatal:
+        cause = "out-of-memory" if exit_line.message_id == "out-of-memory" else "fatal"
+        return Restarts(cause=cause, count=count, log_line=exit_line.log_line)
+    is_signalled = any(message.id == "stopped-by-signal" for line in end for message in find_messages(line))
+    if is_signalled:
+        return Restarts(cause="probe" if record.has_only_last_run else "signal", count=count)
+    return Restarts(cause="killed", count=count)
+
+
+def _ended_runs(lines: Sequence[str]) -> list[Sequence[str]]:
+    """Split a log into runs, without the present one."""
+    boundary = _RESTART_BY_SYSTEMD if any(_RESTART_BY_SYSTEMD in line for line in lines) else _START_OF_ETCD
+    starts = [number for number, line in enumerate(lines) if boundary in line]
+    return [lines[start:end] for start, end in zip([0, *starts], starts, strict=False)]

@@ -1,0 +1,85 @@
+"""The rule for members that have no data at all. Their cluster has never formed, or its data was removed.
+
+The hosts look the same in both cases, so both ways are printed, and `recover` runs neither. The way for a new cluster
+removes the first of these causes:
+
+    error       a member rejects one of its settings
+    existing    `initial-cluster-state` makes a member look for a running cluster
+    differ      the members have different lists or tokens
+    outdated    they had different ones at their first start, and have stored them
+    unstarted   members have not been started
+    rejected    all run, and reject each other's certificates
+    apart       all run, and do not reach each other
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import Bootstrap
+from balsad.balsadm.survey.table.best_source import ask_for_file
+from balsad.balsadm.survey.table.blockers import on_each_host, url_test_command
+from balsad.balsadm.survey.table.case import Case, names_of
+from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
+
+
+def applies(case: Case) -> bool:
+    """Whether there is no data, and the operator has not said how to continue."""
+    return case.facts.has_no_data and not (case.answers.source or case.answers.gone or case.answers.addresses)
+
+
+def unformed(case: Case) -> Iterator[Situation]:
+    """Say what keeps the cluster from forming, and how to restore it instead."""
+    members = case.facts.members
+    restore = ask_for_file(case)
+    has_tried = any(member.host.has_failed or member.host.has_only_bootstrap_data for member in members)
+    if has_tried and case.facts.may_be_new:
+        yield replace(_wrong_settings(members) or _missing_contact(members), otherwise=restore.command)
+    else:
+        yield restore.with_facts(empty_start=_start(members))
+
+
+def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
+    stopped = [member for member in members if not member.host.is_running]
+    without_log = [member for member in members if member.host.log_index is None]
+    joining = [member for member in without_log if _settings(member).values["initial-cluster-state"] == "existing"]
+    if joining:
+        return _situation("existing", joining, _start(members), places=_places(joining, "initial-cluster-state"))
+    if failed := [member for member in stopped if member.host.has_failed]:
+        return _situation("error", failed, _start(stopped))
+    for name in ("initial-cluster", "initial-cluster-token"):
+        if len({_settings(member).values[name] for member in members}) > 1:
+            return _situation("differ", members, RECOVER, name=name, places=_places(members, name))
+
+    started = [member for member in members if member not in without_log]
+    if len({member.host.position.cluster_id for member in started if member.host.position}) > 1:
+        resets = on_each_host(_settings(member).reset_command for member in started)
+        return _situation("outdated", started, f"{resets}; {_start(members)}" if resets else "")
+    return None
+
+
+def _missing_contact(members: Sequence[MemberFacts]) -> Situation:
+    if stopped := [member for member in members if not member.host.is_running]:
+        return _situation("unstarted", stopped, _start(stopped))
+    if any(member.host.logs_rejection or member.host.has_bad_certificate for member in members):
+        return _situation("rejected", members, "balsadm certs")
+    return _situation("apart", members, url_test_command(members[-1].peer_urls[0]))
+
+
+def _settings(member: MemberFacts) -> Bootstrap:
+    assert member.host.bootstrap is not None  # `Facts.has_no_data` requires it
+    return member.host.bootstrap
+
+
+def _places(members: Sequence[MemberFacts], name: str) -> str:
+    return "; ".join(dict.fromkeys(filter(None, (_settings(member).places[name] for member in members))))
+
+
+def _start(members: Sequence[MemberFacts]) -> str:
+    return on_each_host(_settings(member).start_command for member in members)
+
+
+def _situation(cause: str, members: Sequence[MemberFacts], command: str, **facts: object) -> Situation:
+    return Situation(SituationId.UNFORMED, names_of(members), command, facts={"variant": cause, **facts})
