@@ -59,9 +59,9 @@ def test_the_repair_prints_the_documented_output(tmp_path: Path) -> None:
 
 
 def _stable_lines(output: str) -> list[str]:
-    """Without what differs between runs: paths, durations, the leader, waits and the guard's last report."""
-    lines = re.sub(r"/\S+|(?<=done), .*|leader m\d", "", output).splitlines()
-    return [line for line in lines if not line.startswith(("Waiting for", "Backups "))]
+    """Without what differs between runs: paths, and the guard's last report."""
+    lines = re.sub(r"/\S+", "", output).splitlines()
+    return [line for line in lines if line and not line.startswith("Backups ")]
 
 
 @pytest.mark.slow
