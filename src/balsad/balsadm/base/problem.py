@@ -39,7 +39,7 @@ class Problem(Exception):
 
     def suggest(self, *commands: str) -> Self:
         """Name the commands to run next, best first, in place of those in `texts/commands.py`."""
-        self.next_commands = tuple(map(NextCommand, commands))
+        self.next_commands = tuple(map(NextCommand.of, commands))
         return self
 
 

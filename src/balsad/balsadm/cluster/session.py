@@ -8,10 +8,12 @@ from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from shlex import join, quote
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.next_command import (
+    NextCommand,
+)
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
@@ -282,13 +284,12 @@ class ClusterSession:
         address = given_flags(self._flags, "cluster", "endpoints", "discovery-srv", *KUBERNETES_FLAGS)
         login = given_flags(self._flags, "cacert", "cert", "key", "insecure-skip-tls-verify")
         login += [flag.partition(":")[0] for flag in given_flags(self._flags, "user")]
-        if not (address or login) or "balsadm " not in command or "balsadm -C" in command:
+        if not (address or login):
             return command
         named = self._flags.text("cluster")
         with suppress(Problem):  # the command may be suggested because the connection's settings are wrong
             named = named or ("" if given_flags(self._flags, "kubernetes") else self.connection.name)
-        prefix = join(["balsadm", *(["-C", named] if named else address), *login])
-        return command if f"{prefix} " in command else command.replace("balsadm ", f"{prefix} ", 1)
+        return NextCommand(command).for_cluster([*(["-C", named] if named else address), *login])
 
 
 def given_flags(flags: FlagSet, *names: str) -> list[str]:
@@ -304,6 +305,4 @@ def given_flags(flags: FlagSet, *names: str) -> list[str]:
 
 def of_cluster(command: str, name: str) -> str:
     """A command of ours, for this cluster wherever it is typed."""
-    if not name or "balsadm -C" in command:
-        return command
-    return command.replace("balsadm ", f"balsadm -C {quote(name)} ", 1)
+    return NextCommand(command).for_cluster(["-C", name] if name else [])

@@ -160,7 +160,7 @@ def _by_leases(sources: Sources, when: str, at: datetime, about: bytes) -> int:
     prefix = f"{root}/".encode() if about.startswith(f"{root}/{DEFINITIONS}".encode()) else about
     if first == last or session.call(is_unchanged(session.client, prefix, first, last)):
         return first
-    command = sources.command_for(first, when)
+    command = sources.command_for(first, when, "")
     raise Problem("time-between-leases", code=REFUSED, revision=first, unsure=last, command=command)
 
 

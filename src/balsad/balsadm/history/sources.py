@@ -35,7 +35,6 @@ from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.targets import BACKUP_NAME
 from balsad.balsadm.base.problem import USAGE, Problem, ignored
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.connection import page_tls
@@ -66,8 +65,11 @@ class Sources:
     session: ClusterSession
     backups: BackupSettings
     output: Output
-    command_for: Callable[[RestorePoint | int, str], str]
-    """The command that names a point or a live revision, in place of the text by which the user requested another."""
+    command_for: Callable[[RestorePoint | int, str, str], str]
+    """The command that names a point or a live revision, in place of the text by which the user requested another.
+
+    The last argument is the backup target that has the point, or empty for the command's own.
+    """
     kubernetes_root: str
 
 
@@ -328,9 +330,7 @@ def advising(sources: Sources, given: str) -> Iterator[None]:
     except Refusal as refusal:
         point = refusal.alternative
         if point is not None and not refusal.facts["advice"]:
-            command = sources.command_for(point, given)
-            if refusal.target and command.startswith("balsadm "):  # The web UI gets only the point.
-                command += f" --target={quote(refusal.target)}"
+            command = sources.command_for(point, given, refusal.target)
             advice = sources.output.text(
                 "restore.accept", revision=point.revision, timeline=point.stored.label, command=command
             )

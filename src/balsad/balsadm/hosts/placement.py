@@ -87,6 +87,11 @@ def is_moved_aside(host: MemberHost, stamp: str) -> bool:
     return bool(machine_of(host).run(_script(host, stamp).call("is_moved_aside")))
 
 
+def is_retired(host: MemberHost) -> bool:
+    """Whether an operation has taken this server out of its cluster."""
+    return bool(machine_of(host).run(_script(host).call("is_retired")))
+
+
 def retire(host: MemberHost, stamp: str, expected: str | None = None) -> None:
     machine_of(host).run(_script(host, stamp, expected).call("retire_data"))
 

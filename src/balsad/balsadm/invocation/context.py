@@ -48,6 +48,8 @@ class Context:
         """Its command line, if it is a step of another command."""
         self.flags = command.merged_flags
         self.args = self.flags.args
+        self.options: dict[str, str | list[str] | bool] = {}
+        """Those of the action that `recover` has chosen. No flag has them."""
         self.session = ClusterSession(self.flags, console, name)
         self.text = Texts(texts.language, self.session.etcdctl)
         output_format = self.flags.text("write-out")
@@ -111,8 +113,7 @@ class Context:
     def backups(self) -> BackupSettings:
         from balsad.balsadm.backup.configuration.settings import OVERRIDES, BackupSettings
 
-        flags = (self.flags.flags.get(name) for name in OVERRIDES)
-        overrides = {flag.name: flag.value for flag in flags if flag and flag.changed}
+        overrides = {name: value for name, value in self.requested.items() if name in OVERRIDES}
         for name in ("target", "recipient"):
             # An unset shell variable must not select another target, or turn encryption off.
             if overrides.get(name) in ("", [], [""]):
@@ -137,7 +138,7 @@ class Context:
         """The same command with a session of its own, for another thread. The caller closes that session."""
         context = Context(self.command, self.output.console, self.text, self.name)
         context.session.connection, context.selects_copy = self.session.connection, self.selects_copy
-        context._has_announced = True
+        context._has_announced, context.options = True, self.options
         return context
 
     @property
@@ -169,13 +170,23 @@ class Context:
         """The text of a flag; empty where the command does not have it."""
         return self.flags.text(name) if name in self.flags.flags else ""
 
+    @property
+    def requested(self) -> dict[str, Any]:
+        """What the action and the given flags ask for, by the name of the flag."""
+        return self.options | {flag.name: flag.value for flag in self.flags.flags.values() if flag.changed}
+
     def given(self, *names: str) -> list[str]:
-        """These flags as they were given, for another command."""
-        return given_flags(self.flags, *names)
+        """These parts of the request, as arguments for another command."""
+        arguments = []
+        for name in names:
+            option = self.options.get(name, [])
+            values = option if isinstance(option, list) else ["true" if option is True else option]
+            arguments += given_flags(self.flags, name) or [f"--{name}={value}" for value in values]
+        return arguments
 
     def as_typed(self, name: str) -> list[str]:
         """`given`, for a command that is printed."""
-        return [f"--{name}"] if self.flags.flags[name].value is True else self.given(name)
+        return [f"--{name}"] if self.requested.get(name) is True else self.given(name)
 
     @contextmanager
     def reporting(self) -> Iterator[None]:
@@ -224,6 +235,7 @@ class SilentContext(Context):
         super().__init__(command or parent.command, console, parent.text, parent.name)
         self.session.connection, self.selects_copy = parent.session.connection, parent.selects_copy
         self.output = RecordingOutput(console, self.text, command=parent.name, session=self.session)
+        self.options = parent.options if command is None else {}
         self._has_announced = True
 
     def close(self) -> None:

@@ -17,13 +17,16 @@ _ANSWERS: Final = ("gone", "from", "address", "members")
 
 
 class DelegatedContext(Context):
-    """It has the name and the flags of the action's subcommand, so that messages and the journal name that command."""
+    """It has the name of the action's subcommand, so that messages and the journal name that command."""
 
     def __init__(self, parent: Context, action: Operate) -> None:
         super().__init__(_equivalent_command(parent, action), parent.output.console, parent.text, action.command)
         self.session.connection = parent.session.connection
         self.session.cluster_name, self.session.runs_in_pods = parent.session.cluster_name, parent.session.runs_in_pods
-        self.line = action.line
+        self.line, self.args = action.line, list(action.operands)
+        self.options = {
+            name: list(value) if isinstance(value, tuple) else value for name, value in action.options.items() if value
+        }
         self._has_announced = True
         self.output.continue_report(parent.output)
         self.output.backup_flags = parent.output.backup_flags
@@ -39,12 +42,9 @@ class DelegatedContext(Context):
 
 
 def _equivalent_command(parent: Context, action: Operate) -> Command:
-    """Return the action's subcommand, with its options and with the flags that it shares with `recover`."""
+    """Return the action's subcommand, with the flags that it shares with `recover`."""
     command, _ = make_root().find(action.command.split())
-    command.merged_flags.args = list(action.operands)
     for name, flag in command.merged_flags.flags.items():
         if name not in _ANSWERS and parent.given(name):
             flag.value, flag.changed = parent.flags.flags[name].value, True
-        elif value := action.options.get(name):
-            flag.value, flag.changed = list(value) if isinstance(value, tuple) else value, True
     return command

@@ -51,12 +51,12 @@ class Launcher:
         context.announce_cluster()
         refuse_for_pods(context)
         common = {*context.command.root.persistent_flags.flags, "yes"}
-        given = sorted(flag.name for flag in context.flags.flags.values() if flag.changed and flag.name not in common)
+        given = sorted(context.requested.keys() - common)
         flags = [word for name in given for word in context.as_typed(name)]
         context.output.retry_command = command_line("balsadm", *context.name.split(), *context.args, *flags)
         decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
         # Journals keep a flag's first name, so that the command resumes the operation under any alias of the flag.
-        values = {flag.former_name or flag.name: flag.value for flag in decisive}
+        values = {flag.former_name or flag.name: context.requested[flag.name] for flag in decisive}
         return Runner(
             session=context.session,
             output=context.output,

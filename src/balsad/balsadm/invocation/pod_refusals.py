@@ -26,6 +26,6 @@ def refuse_unsupported(context: Context, statefulset: StatefulSet) -> None:
             raise owner_refusal(statefulset)
     elif flags := context.given("members", "print"):
         raise Problem("flag-not-for-pods", code=REFUSED, flag=flags[0].partition("=")[0])
-    elif context.given("gone"):
-        for name in context.flags.texts("gone"):
+    else:
+        for name in context.requested.get("gone", ()):
             require_out_of_reach(statefulset, name)

@@ -9,7 +9,7 @@ from balsad.balsadm.backup.restore_points.outcomes import (
     RestorePoint,
 )
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.history.sources import Sources
 from balsad.balsadm.invocation.context import Context
@@ -30,7 +30,7 @@ def make_sources(context: Context) -> Sources:
     return Sources(context.session, context.backups, context.output, partial(_command_for, context), root.rstrip("/"))
 
 
-def _command_for(context: Context, point: RestorePoint | int, given: str) -> str:
+def _command_for(context: Context, point: RestorePoint | int, given: str, target: str) -> str:
     """This command again with the point named explicitly; without `given`, a restore command."""
     is_restore = context.name == "restore" or not given
     source = str(point) if isinstance(point, int) else f"backup:{point.chain.users_base.name}@{point.revision}"
@@ -51,4 +51,4 @@ def _command_for(context: Context, point: RestorePoint | int, given: str) -> str
             words.append(argument)
         elif not is_restore:
             words.append(f"{flag}={source if value == given else value}")
-    return command_line(*words)
+    return command_line(*words) + (f" --target={quote(target)}" if target else "")

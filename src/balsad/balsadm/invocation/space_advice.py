@@ -7,6 +7,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
+from balsad.balsadm.base.next_command import (
+    restart_with,
+)
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -97,11 +100,11 @@ def advise_on_compaction(
     if server is None:
         output.say("space.history.unknown", member=member.name)
     elif not (retention := server.auto_compaction_retention):
-        command = "balsadm restart --set auto-compaction-mode=periodic --set auto-compaction-retention=1h"
+        command = restart_with({"auto-compaction-mode": "periodic", "auto-compaction-retention": "1h"})
         output.say("space.history.unlimited", member=member.name, command=output.advice(command))
     else:
         output.result["auto_compaction_retention"] = retention
-        command = output.advice("balsadm restart --set auto-compaction-retention=VALUE")
+        command = output.advice(restart_with({"auto-compaction-retention": "VALUE"}))
         mode = server.flags.get("auto-compaction-mode") or "periodic"
         output.say("space.history.too-long", member=member.name, mode=mode, retention=retention, command=command)
 
@@ -125,7 +128,7 @@ def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[Non
         host, size = stopped
         start = f"balsadm restart {quote(host.name)}"
         if host.quota_bytes and size >= _FULL_SHARE * host.quota_bytes:
-            start += f" --set quota-backend-bytes={2 * size}"
+            start = restart_with({"quota-backend-bytes": 2 * size}, host.name)
         fields = {"member": host.name, "host": host.place, "size": humanize_bytes(size), "quoted": quote(host.data_dir)}
         output.note("space.stopped", **fields, command=output.advice(start))
         problem.suggest(start)

@@ -22,7 +22,7 @@ def way_out(texts: Texts, situation: Mapping[str, object], command: str, *others
 def alternatives(texts: Texts, commands: Sequence[str]) -> list[NextStep]:
     """Commands that have no condition of their own, best first, each below what it is for."""
     steps = []
-    for command in map(NextCommand, commands):
+    for command in map(NextCommand.of, commands):
         if (text_id := f"next.{command.subcommand}") in texts:
             condition = Note(text_id, {})
         elif command.description_id:

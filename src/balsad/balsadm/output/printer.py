@@ -13,13 +13,12 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Protocol
 
 from balsad.balsadm.base.finding import Finding, without_advice
-from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.base.next_command import HostChange, NextCommand
 from balsad.balsadm.base.problem import FAILED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.output.columns import terminal_width, width
 from balsad.balsadm.output.failure import alternatives, way_out
-from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report, Steps, Table
@@ -380,8 +379,8 @@ class Output:
     def advice(self, command: str) -> str:
         """A suggested command as it applies to the selected cluster."""
         runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
-        if runs_in_pods and (comment := advice_for_pods(command, self.text)):
-            return comment
+        if runs_in_pods and isinstance(command, HostChange):
+            return self.text(command.pods_text_id, flags=command.flags)
         rendered = NextCommand(command).with_flags(self.backup_flags).render(self._session.for_this_cluster)
         if "SUDO_COMMAND" in os.environ and self.format != "json":
             from balsad.balsadm.base.sudo import typed_sudo

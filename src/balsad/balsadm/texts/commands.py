@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.base.next_command import CertificateChange, NextCommand
 from balsad.balsadm.base.shell import quote
 
 NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
@@ -74,7 +74,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(("command-elsewhere", "ui-read-only"), ()),
     **dict.fromkeys(("settings-not-editable", "settings-behind-wrapper", "ca-not-loaded"), ("balsadm restart",)),
     **dict.fromkeys(("snapshot-url", "no-such-snapshot"), ("balsadm backup list --target {url}",)),
-    **dict.fromkeys(("renew-ca-first", "cert-is-ca"), ("balsadm certs renew --ca",)),
+    **dict.fromkeys(("renew-ca-first", "cert-is-ca"), (CertificateChange("balsadm certs renew --ca"),)),
     **dict.fromkeys(("rollback-when", "no-key"), ("balsadm history {quoted}",)),
     **dict.fromkeys(("k8s-kind", "k8s-kind-near"), ("balsadm k8s ls",)),
     **dict.fromkeys(("only-member", "no-survivor"), ("balsadm recover",)),
@@ -86,7 +86,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
     "follow-run": ("balsadm backup run",),
     "job-backup-unusable": ("balsadm backup show {name} --target {url}",),
     "follow-verify": ("balsadm backup verify",),
-    "certificate-ended": ("balsadm certs renew",),
+    "certificate-ended": (CertificateChange("balsadm certs renew"),),
     "check-disk-dd": ("balsadm check-disk {quoted}",),
     "unknown-cluster": ("balsadm cluster add {name}",),
     "demo-not-running": ("balsadm demo",),
@@ -123,4 +123,4 @@ def commands_in(text_id: str, facts: Mapping[str, object]) -> list[NextCommand]:
         name: str(value) if name in ("command", "quoted") else quote(str(value)) for name, value in facts.items()
     }
     templates = NEXT_COMMANDS.get(text_id.removeprefix("problem."), ())
-    return [NextCommand(template.format(**arguments)) for template in templates]
+    return [type(template)(template.format(**arguments)) for template in map(NextCommand.of, templates)]

@@ -6,6 +6,12 @@ from types import SimpleNamespace
 import pytest
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import (
+    NextCommand,
+    ReleaseChange,
+    restart_with,
+)
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.output.columns import width
 from balsad.balsadm.output.printer import Output
@@ -13,17 +19,19 @@ from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Faults, NextStep, Report
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
+from balsad.balsadm.survey.table.actions import AddOnHost, RenewCertificates
 from balsad.balsadm.texts import LANGUAGES, Note, Texts
+from balsad.balsadm.texts.commands import commands_in
 from tests.kit.waiting import TIMEOUT_S
 
 
-def recording(language="en", *, is_terminal=False):
+def recording(language="en", *, is_terminal=False, runs_in_pods=False):
     """An output, its lines, and what it draws in place."""
     lines, drawn = [], []
     console = SimpleNamespace(print=lines.append, error=lines.append, write_error=drawn.append, flush=lambda: None)
     console.error_from_thread = lines.append
     console.is_terminal = console.is_error_terminal = is_terminal
-    session = SimpleNamespace(cluster_name="", for_this_cluster=str)
+    session = SimpleNamespace(cluster_name="", for_this_cluster=str, runs_in_pods=runs_in_pods)
     return Output(console, Texts(language), format="simple", command="recover", session=session), lines, drawn
 
 
@@ -110,3 +118,39 @@ def test_the_next_repair_keeps_the_flags_that_open_the_backups():
         == "balsadm restore latest --identity new '--target=/a b'"
     )
     assert output.advice("balsadm recover resume") == "balsadm recover resume"
+
+
+@pytest.mark.parametrize(
+    ("command", "mentioned"),
+    [
+        (RenewCertificates(includes_ca=True).line, "Secret"),
+        (commands_in("problem.certificate-ended", {})[0], "Secret"),
+        (Problem("still-full").suggest(restart_with({"a": 1, "b": 2})).next_commands[0], "--a=1 --b=2"),
+        (ReleaseChange("balsadm upgrade --to PATH"), "image"),
+        (AddOnHost("NAME", "HOST").line, "replicas"),
+    ],
+)
+def test_a_command_that_pods_refuse_is_replaced_by_a_comment(command, mentioned):
+    advice = recording(runs_in_pods=True)[0].advice(command)
+
+    assert advice.startswith("# ") and mentioned in advice
+    assert recording()[0].advice(command) == command
+
+
+@pytest.mark.parametrize("command", ["balsadm certs", "balsadm upgrade --check --to 3.6", "balsadm get 'a --set b'"])
+def test_other_commands_are_suggested_for_pods_too(command):
+    assert recording(runs_in_pods=True)[0].advice(command) == command
+
+
+@pytest.mark.parametrize(
+    ("command", "selected"),
+    [
+        ("balsadm get 'balsadm -C'", "balsadm -C prod get 'balsadm -C'"),
+        ("sudo A=b /opt/balsadm/bin/balsadm recover", "sudo A=b /opt/balsadm/bin/balsadm -C prod recover"),
+        ("mount /data && balsadm recover", "mount /data && balsadm -C prod recover"),
+        ("chown balsadm /srv/backups", "chown balsadm /srv/backups"),
+        ("balsadm -C other status", "balsadm -C other status"),
+    ],
+)
+def test_the_cluster_is_selected_only_where_balsadm_is_the_program(command, selected):
+    assert NextCommand(command).for_cluster(["-C", "prod"]) == selected

@@ -8,6 +8,9 @@ from dataclasses import asdict
 from http.client import HTTPException
 from typing import Final
 
+from balsad.balsadm.base.next_command import (
+    restart_with,
+)
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.connection import page_tls
@@ -119,7 +122,7 @@ def _report_v2(context: Context, member: MemberStatus, probe: HostProbe | None) 
         listed = ", ".join([*prefixes, "..."] if len(usage.prefixes) > _PREFIXES_SHOWN else prefixes)
         output.say("du.v2", size=humanize_bytes(usage.size), keys=usage.keys, prefixes=listed)
         if is_off:
-            output.say("du.v2-off", command=output.advice("balsadm restart --set enable-v2=true"))
+            output.say("du.v2-off", command=output.advice(restart_with({"enable-v2": "true"})))
 
 
 def _stored_v2(probe: HostProbe) -> V2Usage | None:

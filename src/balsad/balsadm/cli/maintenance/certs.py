@@ -11,6 +11,7 @@ from typing import Any
 from cryptography import x509
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.operation import launcher
 from balsad.balsadm.cluster import routes
@@ -56,7 +57,10 @@ def list_all(context: Context) -> None:
         context.output.say("problem.no-certificates")
     context.output.report(*(finding for findings in defects for finding in findings))
     for name, cas in outdated_cas(inventory).items():
-        date, remedy = f"{min(map(pem.expiry, cas)):%Y-%m-%d}", "balsadm certs renew --ca --within 30d"
+        date, remedy = (
+            f"{min(map(pem.expiry, cas)):%Y-%m-%d}",
+            CertificateChange("balsadm certs renew --ca --within 30d"),
+        )
         context.output.find("ca-outdated", severity="error", about=name, remedy=remedy, date=date)
     report_failures(context, inventory)
 

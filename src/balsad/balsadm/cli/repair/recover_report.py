@@ -117,7 +117,7 @@ class RecoverReport:
 
         steps = [*found.next_steps, *redundancy_steps(facts)]
         if facts.missing_members is None:  # otherwise a finding says it
-            for server in facts.unlisted_servers:
+            for server in (server for server in facts.unlisted_servers if server.name not in facts.retired):
                 steps.append(NextStep.of("recover.unlisted", rejoin_action(facts, server).line, name=server.name))
         return Report(result=lines, next_steps=steps)
 

@@ -18,6 +18,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
+from balsad.balsadm.base.next_command import (
+    MembershipEdit,
+)
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.member_health import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
@@ -35,7 +38,11 @@ def learner_stuck(facts: Facts) -> Iterator[Finding]:
     newest = max((member.applied for member in facts.members), default=0)
     for member in facts.responding:
         if member.is_learner and member.health is Health.HEALTHY and newest - member.applied <= _IN_SYNC_ENTRIES:
-            yield Finding(id="learner-stuck", about=member.name, remedy=facts.etcdctl("member", "promote", member.id))
+            yield Finding(
+                id="learner-stuck",
+                about=member.name,
+                remedy=MembershipEdit(facts.etcdctl("member", "promote", member.id)),
+            )
 
 
 def cluster_mismatch(facts: Facts) -> Iterator[Finding]:
@@ -90,7 +97,8 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
     """Report that the members agree on another cluster ID than the one in the cluster file."""
     if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.rivals:
         fields = {"found": expected_id, "wanted": facts.recorded_id, "state": "recorded"}
-        remedy, otherwise = f'id = "{expected_id}"', ""
+        remedy: str = MembershipEdit(f'id = "{expected_id}"')
+        otherwise = ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = RECOVER, remedy

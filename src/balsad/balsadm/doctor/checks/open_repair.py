@@ -11,12 +11,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.next_command import (
+    MembershipEdit,
+    NextCommand,
+)
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
 
-_REPAIR_COMMANDS: Final = ("balsadm recover", "balsadm restore", "balsadm member")
-_SETTINGS_IN_FLUX: Final = ("id =", "--initial-cluster")
-"""The cluster ID in the cluster file, and the member list in etcd's flags. The repair may yet change both."""
+_REPAIR_COMMANDS: Final = ("recover", "restore", "member")
 
 
 def repair_runs(facts: Facts) -> Iterator[Finding]:
@@ -42,14 +44,5 @@ def defer_to_repair(facts: Facts, finding: Finding) -> Finding:
 
 
 def _interferes(remedy: str) -> bool:
-    """Whether a remedy, which is a command or a setting and is never translated, concerns the members or their data.
-
-    A check cannot declare this: `repair-blocked`, for one, passes on the command of any refusal.
-    """
-    return remedy.startswith((*_REPAIR_COMMANDS, *_SETTINGS_IN_FLUX)) or _runs_etcdctl_member(remedy)
-
-
-def _runs_etcdctl_member(command: str) -> bool:
-    """Recognize `VARIABLES etcdctl member ...` and, for a pod, `kubectl exec ... -- etcdctl FLAGS member ...`."""
-    _, _, arguments = command.partition(" etcdctl ")
-    return "member" in arguments.split()
+    """Whether a remedy concerns the members or their data."""
+    return isinstance(remedy, MembershipEdit) or NextCommand.of(remedy).group in _REPAIR_COMMANDS

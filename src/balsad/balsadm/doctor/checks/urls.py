@@ -18,6 +18,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.next_command import (
+    MembershipEdit,
+)
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
@@ -39,7 +42,8 @@ def _schemes_among_members(facts: Facts) -> Iterator[Finding]:
     for member, url, correct in _minority_schemes(facts, lambda member: member.peer_urls):
         # `member update` replaces all of the member's peer URLs.
         all_urls = ",".join(f"{_scheme_of(correct)}://{address(own)}" for own in member.peer_urls)
-        yield _scheme_finding(url, correct, facts.etcdctl("member", "update", member.id, f"--peer-urls={all_urls}"))
+        update = MembershipEdit(facts.etcdctl("member", "update", member.id, f"--peer-urls={all_urls}"))
+        yield _scheme_finding(url, correct, update)
     for _, url, correct in _minority_schemes(facts, lambda member: member.client_urls):
         yield _scheme_finding(url, correct, f"--advertise-client-urls={quote(correct)}")
 
@@ -200,4 +204,4 @@ def _initial_peers(flags: Mapping[str, str]) -> list[tuple[str, str]]:
 def _initial_cluster(facts: Facts) -> str:
     """The flag that matches the current member list."""
     listed = [f"{member.name}={url}" for member in facts.members for url in member.peer_urls]
-    return "--initial-cluster=" + quote(",".join(listed))
+    return MembershipEdit("--initial-cluster=" + quote(",".join(listed)))

@@ -253,4 +253,5 @@ receive_data() {
 }
 
 is_placed() { if [ -e "$aside" ] && [ ! -e "$new" ]; then echo yes; fi; }
+is_retired() { if [ -f "$data/member" ]; then echo yes; fi; }
 is_moved_aside() { if [ -e "$aside" ]; then echo yes; fi; }

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.operations.certs import pem
@@ -18,8 +19,8 @@ from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 
 WARNING_PERIOD: Final = timedelta(days=30)
-RENEW: Final = "balsadm certs renew"
-RENEW_CA: Final = "balsadm certs renew --ca"
+RENEW: Final = CertificateChange("balsadm certs renew")
+RENEW_CA: Final = CertificateChange("balsadm certs renew --ca")
 _REQUIRED_USAGES: Final = {
     Role.SERVER: pem.SERVER_AUTH,
     Role.PEER: pem.SERVER_AUTH,

@@ -15,6 +15,9 @@ from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import (
+    restart_with,
+)
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -181,4 +184,4 @@ def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
 
 
 def quota_command(size: int) -> str:
-    return f"balsadm restart --set quota-backend-bytes={2 * size}"
+    return restart_with({"quota-backend-bytes": 2 * size})

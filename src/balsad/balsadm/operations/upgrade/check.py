@@ -10,6 +10,10 @@ from typing import Final
 from urllib.parse import quote as quote_url
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import (
+    ReleaseChange,
+    SettingChange,
+)
 from balsad.balsadm.base.problem import Problem, reason
 from balsad.balsadm.base.shell import command_line, quote
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -91,7 +95,7 @@ class UpgradeCheck:
         elif wanted > lowest and (minimum := _MINIMUM_BEFORE.get(wanted)):
             for member in self.members:
                 if member.version and numbers(member.version) < numbers(minimum):
-                    remedy = f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz"
+                    remedy = ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz")
                     yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
         pending = downgrade_target([member.status for member in self.members if member.status is not None])
         if pending and wanted != pending:
@@ -118,7 +122,7 @@ class UpgradeCheck:
                     id="upgrade-old-peer",
                     about=member.name,
                     severity="warning" if is_upgrade else "error",
-                    remedy=f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz",
+                    remedy=ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz"),
                     facts={"found": member.version, "minimum": minimum},
                 )
 
@@ -186,10 +190,12 @@ class UpgradeCheck:
         changes = changes_for([setting] if setting.loses_function else related or [setting])
         words = [f"--unset={name}" if value is None else f"--set={name}={value}" for name, value in changes.items()]
         remedy = f"balsadm restart {quote(member.name)} {shlex.join(words)}"
+        if values := {name: value for name, value in changes.items() if value is not None}:
+            remedy = SettingChange(remedy).setting(values)
         if setting.loses_function:
             return _error("upgrade-feature-removed", member.name, remedy, **facts)
         if find_unsupported(setting.replacement, member.release):  # the running release would reject the new name
-            remedy = "balsadm upgrade --to PATH"
+            remedy = ReleaseChange("balsadm upgrade --to PATH")
         return _error("upgrade-setting-removed", member.name, remedy, **facts, replacement=dict(setting.replacement))
 
     def _stored_members(self, member: SurveyedMember) -> Iterator[Finding]:
@@ -245,10 +251,8 @@ class UpgradeCheck:
                 commands[0] += " --unset enable-v2"
                 commands[:0] = ["balsadm restart --set enable-v2=true", self._v2_deletion(paths[:_V2_KEYS_MAX])]
                 facts |= {"variant": "keys", "keys": ", ".join(names[:_V2_KEYS_MAX]), "count": str(len(names))}
-            remedy = " && ".join(
-                self.session.for_this_cluster(command) if command.startswith("balsadm ") else command
-                for command in commands
-            )
+            line = " && ".join(map(self.session.for_this_cluster, commands))
+            remedy = SettingChange(line).setting({"enable-v2": "true"} if names else {"snapshot-count": 1})
             yield _error("upgrade-v2-content", member.name, remedy, **facts)
 
     def _v2_deletion(self, paths: Sequence[str]) -> str:

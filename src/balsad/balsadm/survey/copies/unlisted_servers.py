@@ -13,6 +13,7 @@ search.py calls this, because a former member may have writes that the cluster l
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -20,6 +21,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.placement import is_retired
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
 from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
@@ -106,11 +108,14 @@ def _is_of_this_cluster(facts: Facts, peers: set[str], lead: Installation, posit
 
 def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Facts:
     """Return the facts with the servers that could rejoin. A running one is asked whether it has another history."""
-    installed = []
+    installed, retired = [], set()
     for server in servers:
         endpoints = () if server.running is None else tuple(server.running.endpoints)
         installed.append(KnownMember(name=server.name, peer_urls=server.host.peer_urls, client_urls=endpoints))
-    facts = replace(context.facts, installed=tuple(installed))
+        with suppress(Problem):  # it is then offered back, on the condition that it was not removed on purpose
+            if server.running is None and is_retired(server.host):
+                retired.add(server.name)
+    facts = replace(context.facts, installed=tuple(installed), retired=frozenset(retired))
 
     running = [member.client_urls[0] for member in installed if member.client_urls]
     if running and facts.responding:

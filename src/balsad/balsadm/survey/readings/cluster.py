@@ -264,6 +264,8 @@ class Facts:
     """By member: how many writes --force-new-cluster has cut from its log that no other log has."""
     are_copies_read: bool = False
     """Whether the search for `copies` has run. Single copies may still be in `unread`."""
+    retired: frozenset[str] = frozenset()
+    """The names of those in `installed` that balsadm has removed."""
     installed: tuple[KnownMember, ...] = ()
     """The servers that are set up for this cluster at peer URLs that its member list lacks.
 

@@ -6,6 +6,11 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass
 from typing import ClassVar, Self, TypeAlias
 
+from balsad.balsadm.base.next_command import (
+    CertificateChange,
+    NextCommand,
+    ReplicaChange,
+)
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.shell import command_line
 
@@ -39,6 +44,7 @@ class Operate:
     """The name of that subcommand."""
     needs_root: ClassVar[bool] = False
     """Whether it needs etcd's user root, if authentication is enabled."""
+    line_type: ClassVar[type[NextCommand]] = NextCommand
 
     @property
     def operands(self) -> tuple[str, ...]:
@@ -63,7 +69,7 @@ class Operate:
 
     @property
     def line(self) -> str:
-        return command_line("balsadm", *self.arguments)
+        return self.line_type(command_line("balsadm", *self.arguments))
 
     def as_result(self) -> dict[str, object]:
         """Return its form in JSON output."""
@@ -97,6 +103,7 @@ class RenewCertificates(Operate):
     """Reissue the members' certificates."""
 
     command = "certs renew"
+    line_type = CertificateChange
     includes_ca: bool = False
 
     @property
@@ -173,6 +180,7 @@ class AddOnHost(Operate):
     """Install a new member on a host."""
 
     command = "member add"
+    line_type = ReplicaChange
     needs_root = True
     member: str
     host: str

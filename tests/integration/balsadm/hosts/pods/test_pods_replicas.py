@@ -4,14 +4,15 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.base.next_command import ReplicaChange
+from balsad.balsadm.cli.diagnosis.health_report import redundancy_steps
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.verdict import ClusterState
 from balsad.balsadm.doctor.checks import STATUS_CHECKS, diagnose
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import replica_findings, with_all_replicas
-from balsad.balsadm.output.pod_advice import advice_for_pods
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
-from balsad.balsadm.texts import Texts
+from tests.kit.balsadm.surveys import survey
 
 MEMBERS = tuple(KnownMember(name=f"etcd-{at}", peer_urls=(f"http://etcd-{at}.etcd:2380",)) for at in range(3))
 
@@ -69,4 +70,4 @@ def test_a_replica_that_its_hook_has_removed_is_scaled_up_too(statefulset, monke
 
 
 def test_pods_are_not_advised_to_add_a_member():
-    assert advice_for_pods("balsadm member add NAME --host HOST", Texts("en")).startswith("# ")
+    assert isinstance(redundancy_steps(survey("up", "up"))[0].command, ReplicaChange)

@@ -17,8 +17,6 @@ from balsad.balsadm.hosts.transport.pods.held import hold_patch
 from balsad.balsadm.hosts.transport.pods.helper import helper_manifest
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.kubectl.api import current_kubeconfig
-from balsad.balsadm.output.pod_advice import advice_for_pods
-from balsad.balsadm.texts import Texts
 from balsad.ctl.flags import FlagSet
 from tests.kit.balsadm.balsadm_kit import balsadm
 
@@ -200,22 +198,3 @@ def test_an_invalid_name_is_a_usage_error(name, tmp_path, monkeypatch):
     monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
     answer = balsadm("cluster", "add", "prod", f"--kubernetes={name}", "--context=test", "-w", "json")
     assert (answer.code, answer.json["findings"][0]["id"]) == (2, "statefulset-name")
-
-
-@pytest.mark.parametrize(
-    ("command", "mentioned"),
-    [
-        ("balsadm certs renew --ca", "Secret"),
-        ("balsadm -C prod restart --set a=1 --set b=2", "--a=1 --b=2"),
-        ("balsadm upgrade --to PATH", "image"),
-    ],
-)
-def test_a_command_that_pods_refuse_is_replaced_by_a_comment(command, mentioned):
-    advice = advice_for_pods(command, Texts("en"))
-
-    assert advice.startswith("# ") and mentioned in advice
-
-
-@pytest.mark.parametrize("command", ["balsadm certs", "balsadm restart", "balsadm upgrade --check --to 3.6"])
-def test_other_commands_are_suggested_for_pods_too(command):
-    assert advice_for_pods(command, Texts("en")) == ""
