@@ -17,13 +17,15 @@ from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.intent import Baseline
+from balsad.balsadm.operations.engine.loss_report import describe_lost_writes
 from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
-from balsad.balsadm.survey.write_loss.lost_writes import Bound, LossKind, LostWrites
+from balsad.balsadm.output.render import Renderer
+from balsad.balsadm.survey.write_loss.lost_writes import Bound, KeyList, LossKind, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 from balsad.balsadm.texts import Texts
 from tests.kit.samples import FORMAT_SAMPLES
@@ -228,6 +230,14 @@ def test_a_rebuild_records_which_keys_of_both_apis_it_keeps_and_loses(tmp_path: 
     assert of_plain(LostWrites, {"v2": [{"member": "m3", "count": None, "prefixes": []}]}).v2[0].count is None
     assert (keys.own.names, keys.deleted.names, keys.can_be_merged) == (("/orders/1",), ("/jobs/1",), True)
     assert keys.objects is None
+    assert "/orders/" in "".join(Renderer(Texts("en")).lines(describe_lost_writes(lost)))
+
+
+def test_a_list_of_lost_keys_counts_those_without_a_lease() -> None:
+    tally = {"count": 1, "groups": [["/a/", 1]]}
+    stored = {"count": 2, "summary": "/a/ (1), /b/ (1)", "names": ["/a/1", "/b/1"], "tally": tally}
+
+    assert of_plain(KeyList, stored) == KeyList.of([b"/a/1", b"/b/1"], {b"/b/1"})
 
 
 def test_a_rebuild_records_the_kubernetes_objects_that_it_loses() -> None:

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
+class Examination:
     facts: Facts
     members: Sequence[MemberStatus]
     findings: Sequence[Finding] = ()
@@ -56,7 +56,7 @@ def examine(
     root: str = "/",
     depth: Depth | None = None,
     new_addresses: Mapping[str, str] | None = None,
-) -> Report:
+) -> Examination:
     """Run the checks with these `ids`, by default all. This machine's files are read below `root`.
 
     caller                        passes           the survey reads       ssh after the survey
@@ -89,16 +89,16 @@ def examine(
 
     findings = diagnose(facts, ids)
     facts = replace(facts, has_errors=any(finding.severity == "error" for finding in findings))
-    return Report(facts, survey.members, findings, survey.failure, survey.visits)
+    return Examination(facts, survey.members, findings, survey.failure, survey.visits)
 
 
-def summarize(sources: Sources, *, is_thorough: bool = False) -> Report:
+def summarize(sources: Sources, *, is_thorough: bool = False) -> Examination:
     """Run the checks of `balsadm status`. `is_thorough`: also all others that need only metrics and certificates."""
     survey = take_survey(sources, Depth.FAILED_HOSTS)
     has_cluster_file = sources.session.connection.cluster is not None
     wanted = scope.status_sources(survey, has_cluster_file=has_cluster_file, is_thorough=is_thorough)
     facts = gather(sources, survey.facts, wanted)
-    return Report(facts, survey.members, diagnose(facts, () if is_thorough else STATUS_CHECKS), survey.failure)
+    return Examination(facts, survey.members, diagnose(facts, () if is_thorough else STATUS_CHECKS), survey.failure)
 
 
 def gather(

@@ -22,7 +22,7 @@ from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
-from balsad.balsadm.doctor.health import Report, examine
+from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
@@ -64,19 +64,19 @@ class Dialog(Protocol):
 
     is_interactive: bool
 
-    def describe(self, report: Report, situation: Situation) -> None: ...
+    def describe(self, report: Examination, situation: Situation) -> None: ...
 
     def agrees(self, situation: Situation) -> bool: ...
 
-    def ask(self, report: Report, situation: Situation, answers: Answers) -> Answers: ...
+    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers: ...
 
     def announce(self, situation: Situation, action: Operate) -> None: ...
 
     def announce_start(self, situation: Situation) -> None: ...
 
-    def hand_over(self, report: Report, situation: Situation, *, has_failed: bool) -> None: ...
+    def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None: ...
 
-    def conclude(self, report: Report, *, has_changed: bool) -> None: ...
+    def conclude(self, report: Examination, *, has_changed: bool) -> None: ...
 
 
 class Recovery:
@@ -142,7 +142,7 @@ class Recovery:
 
     # ---- survey
 
-    def _survey(self) -> tuple[Report, Situation]:
+    def _survey(self) -> tuple[Examination, Situation]:
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         checks = [*_CHECKS, *_ALSO_REPORTED]
@@ -161,7 +161,7 @@ class Recovery:
         self._note_replacements(report)
         return report, situations(report.facts, self.answers)[0]
 
-    def _settled(self) -> tuple[Report, Situation]:
+    def _settled(self) -> tuple[Examination, Situation]:
         """A member that hangs may only be busy, and is restarted only if it stays so."""
         deadline = time.monotonic() + TIMING.settle_s
         report, situation = self._survey()
@@ -173,7 +173,7 @@ class Recovery:
                 break
         return report, situation
 
-    def _check_answers(self, report: Report) -> None:
+    def _check_answers(self, report: Examination) -> None:
         """A name that is no member may be that of one which an earlier run has removed."""
         members, answers = report.facts.members, self.answers
         recorded = {member.name for record in self.session.recorded for member in record.members}
@@ -185,7 +185,7 @@ class Recovery:
             if member.name in answers.gone and member.is_alive:
                 raise Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
 
-    def _note_replacements(self, report: Report) -> None:
+    def _note_replacements(self, report: Examination) -> None:
         """A blank machine at the address of a lost host replaces it, unless the operator has named another."""
         blank = {
             member.name: member.host.host
@@ -210,7 +210,7 @@ class Recovery:
 
     # ---- actions
 
-    def _act(self, report: Report, situation: Situation, action: RecoveryAction) -> None:
+    def _act(self, report: Examination, situation: Situation, action: RecoveryAction) -> None:
         match action:
             case StartMembers():
                 self._start(report, situation)
@@ -221,7 +221,7 @@ class Recovery:
             case Operate():
                 self._operate(report, situation, action)
 
-    def _rebuild(self, report: Report, situation: Situation, action: Rebuild) -> None:
+    def _rebuild(self, report: Examination, situation: Situation, action: Rebuild) -> None:
         """Rebuild the cluster. That is a choice against the other files only if the operator has named the source."""
         files = files_given_up(report.facts, self.answers.source)
         if not self.answers.source:
@@ -233,7 +233,7 @@ class Recovery:
             with self.output.muted(), suppress(Problem):  # without the record, the next survey reports them again
                 settle_after_rebuild(self.context, files)
 
-    def _keep_current(self, report: Report) -> None:
+    def _keep_current(self, report: Examination) -> None:
         declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
         plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
         self.output.show(cost_of_giving_up(declined))
@@ -243,7 +243,7 @@ class Recovery:
             self.output.show(ways_to_merge(declined))
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
-    def _operate(self, report: Report, situation: Situation, action: Operate) -> None:
+    def _operate(self, report: Examination, situation: Situation, action: Operate) -> None:
         if action.needs_root and not self.session.connection.user:
             self._require_login()
         self._follow_hosts(report)
@@ -284,7 +284,7 @@ class Recovery:
                 refusal = UserWanted(problem.facts["reason"])
                 raise refusal.suggest(f"{RECOVER} --user root") from problem
 
-    def _follow_hosts(self, report: Report) -> None:
+    def _follow_hosts(self, report: Examination) -> None:
         """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a rival."""
         connection = self.session.connection
         found = {
@@ -295,7 +295,7 @@ class Recovery:
         self.session.reconnect(replace(connection, ssh_by_member={**connection.ssh_by_member, **found}))
         self.session.add_endpoints([rival.endpoint for rival in report.facts.rivals])
 
-    def _reconnect(self, report: Report) -> None:
+    def _reconnect(self, report: Examination) -> None:
         """An operation may have changed the cluster file, the certificates and the addresses."""
         members, addresses = report.facts.members, self.answers.addresses
         urls = [url for member in members for url in member.client_urls[:1] if member.name not in self.answers.gone]
@@ -310,7 +310,7 @@ class Recovery:
         if connection.cluster is None and connection.detected is None:
             self.session.add_endpoints(urls)
 
-    def _start(self, report: Report, situation: Situation) -> None:
+    def _start(self, report: Examination, situation: Situation) -> None:
         hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
@@ -351,26 +351,26 @@ def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:
     return liveness in (Liveness.CRASH_LOOP, Liveness.EXITED)
 
 
-def _changing_hosts(report: Report) -> list[str]:
+def _changing_hosts(report: Examination) -> list[str]:
     """Return the hosts with a process that does not respond. In a crash loop, it has ended before the plan is made."""
     silent = {member.name for member in report.facts.members if not member.responds}
     installations = [visit.installation for name, visit in report.visits.items() if name in silent]
     return [installation.host.ssh for installation in installations if installation.running is not None]
 
 
-def _hung(report: Report, situation: Situation) -> list[str]:
+def _hung(report: Examination, situation: Situation) -> list[str]:
     members = report.facts.members if isinstance(situation.action, StartMembers) else ()
     return [member.name for member in members if member.name in situation.members and member.host.is_running]
 
 
-def _is_final(report: Report, situation: Situation) -> bool:
+def _is_final(report: Examination, situation: Situation) -> bool:
     """Whether the cluster serves, and no repair applies. Each error that remains has a remedy of its own."""
     is_unexplained = situation.id is SituationId.UNEXPLAINED and report.facts.has_errors and report.facts.has_quorum
     only_lacks_members = situation.id is SituationId.REMOVED and situation.action is None and situation.offer is None
     return situation.id is SituationId.HEALTHY or is_unexplained or only_lacks_members
 
 
-def _may_pass(report: Report, situation: Situation) -> bool:
+def _may_pass(report: Examination, situation: Situation) -> bool:
     if situation.id is SituationId.CLONE:  # once it is stopped, its original may be about to publish its own name
         return not any(member.host.is_running for member in report.facts.members if member.name in situation.members)
     return bool(_hung(report, situation)) or (situation.id in _PASSING and not _is_final(report, situation))

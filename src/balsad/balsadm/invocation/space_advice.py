@@ -28,6 +28,7 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
 
 _SHARES_SHOWN: Final = 5
@@ -35,7 +36,7 @@ _FULL_SHARE: Final = 0.9
 _EMPTY_FILE_BYTES: Final = 128 << 10
 
 
-def report_responsible(session: ClusterSession, output: Output, tree: Subtree | None, total: int) -> None:
+def report_responsible(output: Output, tree: Subtree | None, total: int) -> None:
     """Name the prefix that has most of the current keys' bytes."""
     if tree is None:
         return
@@ -46,7 +47,7 @@ def report_responsible(session: ClusterSession, output: Output, tree: Subtree | 
         command = f"balsadm k8s delete {quote(kind_name(directory))} --all --dry-run"
         if tree.kubernetes_root != ROOT:
             command += f" --etcd-prefix {tree.kubernetes_root}"
-        output.say("space.delete-kind", command=session.for_this_cluster(command))
+        output.show(Report(next_steps=[NextStep.of("space.delete-kind", command, can_wait=True)]))
 
 
 def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
@@ -55,7 +56,9 @@ def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
     output.line(describe_responsible(output.text, tree, total))
 
 
-def report_contents(session: ClusterSession, output: Output, path: str, member: MemberStatus) -> list[Share]:
+def report_contents(
+    session: ClusterSession, output: Output, path: str, member: MemberStatus, *, shows_table: bool = True
+) -> list[Share]:
     """Show what fills `path`, a snapshot of `member`, and how to keep the database from filling again."""
     found = shares(path)
     total, left = sum(share.size for share in found), sum(share.size_left for share in found)
@@ -67,14 +70,15 @@ def report_contents(session: ClusterSession, output: Output, path: str, member: 
         (label(output.text, share.prefix), humanize_bytes(share.size), str(share.revisions), str(len(share.latest)))
         for share in found[:_SHARES_SHOWN]
     ]
-    output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
-    output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
+    if shows_table:
+        output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
+        output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
     is_history = 2 * left < total
     tree = descend(
         {key: size for share in found for key, size in (share.written if is_history else share.latest).items()}
     )
     if not is_history:
-        report_responsible(session, output, tree, left)
+        report_responsible(output, tree, left)
     elif tree:
         _report_prefix(output, tree, total)
     # After a compaction by hand, the history that filled the file is gone, and its pages are free.
@@ -82,7 +86,7 @@ def report_contents(session: ClusterSession, output: Output, path: str, member: 
     if is_history or was_history:
         output.say("space.history" if is_history else "space.free-pages")
         if tree and tree.kubernetes_root:
-            output.say("space.history.kubernetes")
+            output.show(Report(next_steps=[NextStep.of("space.history.kubernetes", "", can_wait=True)]))
         else:
             advise_on_compaction(session, output, member)
     return found
@@ -98,15 +102,18 @@ def advise_on_compaction(
     if not has_read_keys and installation.installer is not Installer.NONE:
         return  # it belongs to Kubernetes, whose API server compacts
     if server is None:
-        output.say("space.history.unknown", member=member.name)
+        step = NextStep.of("space.history.unknown", "", can_wait=True, member=member.name)
     elif not (retention := server.auto_compaction_retention):
         command = restart_with({"auto-compaction-mode": "periodic", "auto-compaction-retention": "1h"})
-        output.say("space.history.unlimited", member=member.name, command=output.advice(command))
+        step = NextStep.of("space.history.unlimited", command, can_wait=True, member=member.name)
     else:
         output.result["auto_compaction_retention"] = retention
-        command = output.advice(restart_with({"auto-compaction-retention": "VALUE"}))
+        command = restart_with({"auto-compaction-retention": "VALUE"})
         mode = server.flags.get("auto-compaction-mode") or "periodic"
-        output.say("space.history.too-long", member=member.name, mode=mode, retention=retention, command=command)
+        step = NextStep.of(
+            "space.history.too-long", command, can_wait=True, member=member.name, mode=mode, retention=retention
+        )
+    output.show(Report(next_steps=[step]))
 
 
 @contextmanager

@@ -15,8 +15,7 @@ from balsad.balsadm.cli.diagnosis.health_report import (
     state_headline,
 )
 from balsad.balsadm.doctor.checks import CHECKS, HOSTS, RESOURCES, with_way_out_first
-from balsad.balsadm.doctor.health import Report as Examination
-from balsad.balsadm.doctor.health import examine
+from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output

@@ -56,7 +56,7 @@ def run(context: Context) -> None:
     if usage.is_mostly_history():
         _report_history(context, usage)
     else:
-        report_responsible(context.session, output, usage.responsible, size)
+        report_responsible(output, usage.responsible, size)
     if growth := describe_growth(texts, usage):
         output.line(growth)
     if not usage.is_complete:

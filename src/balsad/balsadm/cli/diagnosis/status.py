@@ -14,8 +14,7 @@ from balsad.balsadm.cli.diagnosis.doctor import report_failure
 from balsad.balsadm.cli.diagnosis.health_report import findings_report, state_headline
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, cluster_status
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.doctor.health import Report as Examination
-from balsad.balsadm.doctor.health import summarize
+from balsad.balsadm.doctor.health import Examination, summarize
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.report import NextStep, Report
@@ -24,6 +23,7 @@ from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.ctl.go_text import humanize_bytes
 
 WATCH_S: Final = 2.0
+_LEFTOVER_BYTES_MIN: Final = 1 << 30
 _FRONT_FINDINGS_MAX: Final = 3
 _HEALTH_COLORS: Final = {Health.HEALTHY: Color.GOOD, Health.UNREACHABLE: Color.WARNING}
 
@@ -108,7 +108,7 @@ def _show_leftovers(context: Context) -> None:
         size = sum(leftover.size for leftover in leftovers)
     except (OSError, Problem):
         return  # a user who cannot read the journals has run no repair
-    if size:
+    if size >= _LEFTOVER_BYTES_MIN or (size and context.output.is_verbose):
         clean = NextStep.of("status.leftovers", "balsadm recover clean", can_wait=True, size=humanize_bytes(size))
         context.output.show(Report(next_steps=[clean]))
 

@@ -19,7 +19,7 @@ from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cli.names import refuse_empty
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in, persisting
 from balsad.balsadm.cli.repair.reporting import say_backups
-from balsad.balsadm.doctor.health import Report as Examination
+from balsad.balsadm.doctor.health import Examination
 from balsad.balsadm.doctor.hosts import ignored_flags
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE

@@ -27,7 +27,9 @@ from balsad.balsadm.operations.recover.free_space import (
     save_history,
     voters_to_defragment,
 )
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.table.actions import RecoverSpace
+from balsad.balsadm.texts import Note
 
 _ALL: Final = "all"
 """As --keep: no history is dropped."""
@@ -39,12 +41,13 @@ def recover_space(launcher: Launcher, action: RecoverSpace) -> None:
     with advising_if_stopped(context.session, output):
         context.session.check_cluster(context.session.cluster_id())
     cluster = connect(context.session)
+    shows_table = launcher.survey is None or output.is_verbose  # the diagnosis has said that the database is full
 
     @cache  # the second plan compacts at the confirmed revision
     def history() -> tuple[str, int, int]:
         path = journal.path(BACKUP)
         source = save_history(cluster, path)
-        found = report_contents(context.session, output, path, source)
+        found = report_contents(context.session, output, path, source, shows_table=shows_table)
         revision = _revision_before(context, action.keep) if action.keep else source.revision
         return source.name, revision, compacted_bytes(path, found, revision)
 
@@ -53,8 +56,9 @@ def recover_space(launcher: Launcher, action: RecoverSpace) -> None:
         members = cluster.probe()
         plan, is_full = plan_space(members), cluster_health(members).has_alarm("NOSPACE")
         if plan.left_out:
-            output.say("space.left-out", members=", ".join(plan.left_out))
-        output.say("space.full" if is_full else "space.not-full", name=context.session.connection.label)
+            output.show(Report(cost=[Note("space.left-out", {"members": ", ".join(plan.left_out)})]))
+        if shows_table:
+            output.say("space.full" if is_full else "space.not-full", name=context.session.connection.label)
         if action.keep != _ALL:
             source, revision, copy_bytes = history()
             plan = replace(plan, source=source, backup=journal.path(BACKUP), revision=revision, copy_bytes=copy_bytes)

@@ -10,6 +10,8 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
 from balsad.errors import RequestError
 
 
@@ -68,4 +70,6 @@ def _update_cluster_file(session: ClusterSession, output: Output, cluster_id: st
         cause = output.text(f"problem.{problem.id}", **problem.facts)
         raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
     if moved:
-        output.say("recover.moved", path=config.path, endpoints=", ".join(moved.values()))
+        output.show(
+            Report(result=[Note("recover.moved", {"path": config.path, "endpoints": ", ".join(moved.values())})])
+        )

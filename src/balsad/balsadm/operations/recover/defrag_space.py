@@ -20,7 +20,9 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
+from balsad.balsadm.texts import Note
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.storage import schema
 
@@ -63,7 +65,8 @@ def check_disks(
             hosts.append(disk.host)
     if unchecked:
         needed = humanize_bytes(max(_needed_bytes(voter, copy_bytes) for voter in unchecked))
-        output.say("space.disk-unchecked", members=", ".join(voter.name for voter in unchecked), needed=needed)
+        members = ", ".join(voter.name for voter in unchecked)
+        output.show(Report(cost=[Note("space.disk-unchecked", {"members": members, "needed": needed})]))
     return tuple(hosts)
 
 

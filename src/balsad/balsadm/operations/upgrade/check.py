@@ -95,7 +95,7 @@ class UpgradeCheck:
         elif wanted > lowest and (minimum := _MINIMUM_BEFORE.get(wanted)):
             for member in self.members:
                 if member.version and numbers(member.version) < numbers(minimum):
-                    remedy = ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz")
+                    remedy: str = ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz")
                     yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
         pending = downgrade_target([member.status for member in self.members if member.status is not None])
         if pending and wanted != pending:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "space.responsible": "{prefix} has {share} % of the data: {size} in {keys} keys.",
+    "space.responsible": "{prefix} has {share} % of the data: {size} in {keys} {keys:key|keys}.",
     "space.responsible-kind": "The kind {kind} ({prefix}) has {share} % of the data: {size} in {keys} objects.",
     "space.delete-kind": "If none of these objects is needed, stop the client that creates them, and review their deletion: {command}",
     "space.free-pages": "Most of the file is free space, which a compaction of the history has left.",
