@@ -11,7 +11,7 @@ import pytest
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.history.lost_objects import LostObjects
@@ -28,6 +28,7 @@ from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, KeyList, LossKind, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 from balsad.balsadm.texts import Texts
+from tests.kit.balsadm import scenes
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLES = sorted((FORMAT_SAMPLES / "journals").glob("*.jsonl"))
@@ -231,6 +232,16 @@ def test_a_rebuild_records_which_keys_of_both_apis_it_keeps_and_loses(tmp_path: 
     assert (keys.own.names, keys.deleted.names, keys.can_be_merged) == (("/orders/1",), ("/jobs/1",), True)
     assert keys.objects is None
     assert "/orders/" in "".join(Renderer(Texts("en")).lines(describe_lost_writes(lost)))
+
+
+def test_a_resumed_operation_states_the_loss_that_was_stored() -> None:
+    data = scenes.shop(3)
+    lost = scenes.lost_with(("m2",), data.ours, data.theirs)
+
+    resumed = of_plain(LostWrites, json.loads(json.dumps(to_plain(lost))))
+
+    assert resumed.as_result() == lost.as_result()
+    assert resumed.keys[0].judgement is lost.keys[0].judgement
 
 
 def test_a_list_of_lost_keys_counts_those_without_a_lease() -> None:

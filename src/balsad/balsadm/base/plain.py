@@ -6,6 +6,7 @@ import types
 import typing
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, Field, fields, is_dataclass
+from enum import StrEnum
 from functools import cache
 from typing import Any, Final, TypeVar
 
@@ -45,6 +46,8 @@ def of_plain(kind: type[T], value: object) -> T:
 def _convert(kind: Any, value: Any) -> Any:
     if kind in (str, int, float, bool):
         return kind(value)
+    if isinstance(kind, type) and issubclass(kind, StrEnum):  # a later release may have more values
+        return next((member for member in kind if member == value), value)
     origin, inner = typing.get_origin(kind), typing.get_args(kind)
     if origin in (typing.Union, types.UnionType):  # X | None
         return None if value is None else _convert(inner[0], value)

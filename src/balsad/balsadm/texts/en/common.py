@@ -123,7 +123,6 @@ TEXTS: Final[dict[str, str]] = {
     "progress.member-keys": "Reading the keys of the member",
     "progress.size-known": "{label}: {done} of {total}, {rate}/s, {remaining} left",
     "progress.size-unknown": "{label}: {done}, {rate}/s",
-    "finding.target-versioned": "{url} has versioning enabled, so deleted backups and merged change segments still use space. Add a lifecycle rule that expires noncurrent versions and delete markers.",
     "problem.unknown-command": "Unknown command `{word}` for `{path}`. List the commands with: {path} --help",
     "problem.unknown-command-near": "Unknown command `{word}` for `{path}`. Did you mean `{near}`?",
     "problem.flag": "{reason}. List the flags with: {path} --help",

@@ -123,7 +123,6 @@ TEXTS: Final[dict[str, str]] = {
     "progress.member-keys": "正在读取成员的键",
     "progress.size-known": "{label}：{done} / {total}，{rate}/s，剩余 {remaining}",
     "progress.size-unknown": "{label}：{done}，{rate}/s",
-    "finding.target-versioned": "{url} 启用了版本控制，已删除的备份和已合并的变更分段仍会占用空间。请添加生命周期规则，清理非当前版本和删除标记。",
     "problem.unknown-command": "`{path}` 没有 `{word}` 命令。查看命令列表：{path} --help",
     "problem.unknown-command-near": "`{path}` 没有命令 `{word}`。是否要用 `{near}`？",
     "problem.flag": "{reason}。查看参数列表：{path} --help",
