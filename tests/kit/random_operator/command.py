@@ -236,7 +236,8 @@ def _report_messages(report):
 
     def show(output, shown):
         """The operator reads the brief output. The oracle also checks the statements of the verbose one."""
-        items = [*shown.situation, *shown.plan, *shown.cost, *shown.result, *map(output.as_typed, shown.next_steps)]
+        steps = [*shown.next_steps, *shown.later_steps]
+        items = [*shown.situation, *shown.plan, *shown.cost, *shown.result, *map(output.as_typed, steps)]
         for note in filter(None, map(_note_of, items)):
             send(note.text_id, note.facts, note.written(output.text))
         send_lines(output, items)

@@ -105,7 +105,7 @@ class Context:
             if detected.refusal is not None:
                 raise detected.refusal
             if not self._has_announced:
-                show = self.output.note_detail if self.name in _NAME_THE_MEMBERS else self.output.note
+                show = self.output.note_detail if self.name.startswith(_NAME_THE_MEMBERS) else self.output.note
                 show("detected.member", member=detected.member, source=detected.source)
         self._has_announced = True
 

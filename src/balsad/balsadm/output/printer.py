@@ -111,10 +111,10 @@ class Output:
         if report.result:
             self.show_plan(())
             self._print_part("result", report.result)
-        for step in map(self.as_typed, report.next_steps):
-            can_wait = self._findings_go_to == "result" or (isinstance(step, NextStep) and step.can_wait)
-            if step not in (*page.next_steps, *page.later_steps):
-                (page.later_steps if can_wait else page.next_steps).append(step)
+        for step in (*report.next_steps, *report.later_steps):
+            can_wait = step in report.later_steps or (isinstance(step, NextStep) and step.can_wait)
+            if (typed := self.as_typed(step)) not in (*page.next_steps, *page.later_steps):
+                (page.later_steps if can_wait else page.next_steps).append(typed)
 
     def show_plan(self, steps: Sequence[str]) -> None:
         """Print the plan with these steps, and then what it costs."""
@@ -136,7 +136,9 @@ class Output:
         """Print what is left to do. Only a command that does not end, or that asks about it, needs to call this."""
         self.show_plan(())
         page = self._page
-        self._print_part("next", [*page.next_steps, *page.later_steps])
+        self._print_part("next", page.next_steps)
+        heading = [Note("next.later", {})] if page.later_steps and page.part == "next" else []
+        self._print_part("later", [*heading, *page.later_steps])
         page.next_steps, page.later_steps = [], []
 
     def withdraw(self, command: str) -> None:
@@ -347,7 +349,7 @@ class Output:
             if self._findings_go_to == "cost":
                 self.show(Report(cost=[finding]))
             elif self._findings_go_to == "result":
-                self.show(Report(next_steps=[finding]) if finding.remedy else Report(result=[finding]))
+                self.show(Report(later_steps=[finding]) if finding.remedy else Report(result=[finding]))
             else:
                 for line in self.renderer.lines([self.as_typed(finding)]):
                     self._print(line)

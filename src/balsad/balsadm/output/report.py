@@ -97,3 +97,5 @@ class Report:
     result: Sequence[Item] = ()
     next_steps: Sequence[NextStep | Finding] = ()
     """A finding is the condition of its own remedy."""
+    later_steps: Sequence[NextStep | Finding] = ()
+    """They can all wait."""

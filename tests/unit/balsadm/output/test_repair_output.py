@@ -106,7 +106,7 @@ def test_the_next_steps_of_all_repairs_come_last_unless_the_run_has_done_them():
     output.show(Report(result=["done"], next_steps=[NextStep(None, "start m2")]))
     output.finish()
 
-    assert lines == ["done", "", "    start m2", "    merge"]
+    assert lines == ["done", "", "    start m2", "", output.text("next.later"), "    merge"]
 
 
 def test_the_next_repair_keeps_the_flags_that_open_the_backups():

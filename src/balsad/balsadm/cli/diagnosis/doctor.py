@@ -19,12 +19,12 @@ from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Headline, Report
+from balsad.balsadm.output.report import Headline, Indented, NextStep, Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import Situation, SituationId
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts import Note, Texts
 
 
 def run(context: Context) -> None:
@@ -86,8 +86,13 @@ def doctor_report(
     if facts.members and (has_way_out or any(finding.severity == "error" for finding in findings)):
         lines.insert(0, fault_headline(texts, state, situation.id))
     diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
-    lines += describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings))
-    return Report(situation=lines, next_steps=[*objects, *found.next_steps, *redundancy_steps(facts)])
+    steps = [*objects, *found.next_steps]
+    for item in describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings)):
+        if isinstance(item, Indented) and isinstance(item.item, NextStep):  # the way out comes before a log's advice
+            steps.append(item.item)
+        else:
+            lines.append(item)
+    return Report(situation=lines, next_steps=steps, later_steps=[*found.later_steps, *redundancy_steps(facts)])
 
 
 def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
@@ -98,12 +103,19 @@ def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
         if item.source == RESOURCES and item.about in unread_hosts:
             continue  # the line about its host says why
         subjects.setdefault((item.source, item.reason), []).append(item.about)
+    # The reason of such a check ends with the command that enables it.
+    optional = {
+        (item.source, item.reason) for item in unread if item.source in ("backups", "hashes") and not item.is_fault
+    }
     for (source, reason), names in subjects.items():
-        about = ", ".join(names)
+        about = names[0] if len(names) == 1 else ", ".join(names)  # keeps an `UnnamedCluster`
+        fields = {"source": output.text(f"source.{source}"), "about": about, "reason": reason}
         if source == "copies":
             output.note("copy.skipped", name=about, reason=reason)
+        elif (source, reason) in optional and output.format != "json":
+            output.show(Report(later_steps=[NextStep(Note("doctor.unread", fields))]))
         else:
-            output.note("doctor.unread", source=output.text(f"source.{source}"), about=about, reason=reason)
+            output.note("doctor.unread", **fields)
     if any(failure.needs_login for failure in facts.unknown_hashes.values()):
         output.note("doctor.hashes-need-user")
 

@@ -80,16 +80,19 @@ def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[
     faults: list[Finding] = []
     without_remedy: list[Item] = []
     steps: list[NextStep | Finding] = []
+    later: list[Finding] = []
     for finding in findings:
         if isinstance(situation := finding.facts.get("situation"), Mapping):
             faults.append(finding)
             steps += way_out(texts, situation, finding.remedy, finding.otherwise)
         elif finding.remedy:
-            steps.append(finding)
+            (later if faults and finding.severity != "error" else steps).append(finding)
         else:
             without_remedy.append(finding)
     return Report(
-        situation=[Indented(Faults(beside_copies(below_headline(faults), copies))), *without_remedy], next_steps=steps
+        situation=[Indented(Faults(beside_copies(below_headline(faults), copies))), *without_remedy],
+        next_steps=steps,
+        later_steps=later,
     )
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
@@ -65,9 +66,9 @@ def _show(context: Context, report: Examination, findings_max: int | None = None
     shown = report.findings[:findings_max]
     output.record(*shown)
     found = findings_report(context.text, shown)
-    output.show(Report(result=found.situation, next_steps=found.next_steps))
+    output.show(replace(found, situation=(), result=found.situation))
     if count := len(report.findings) - len(shown):
-        output.show(Report(next_steps=[NextStep.of("doctor.more", "balsadm doctor", count=count)]))
+        output.show(Report(later_steps=[NextStep.of("doctor.more", "balsadm doctor", count=count)]))
     if report.failure is not None:
         report_failure(output, report, shown)
     output.show_next_steps()

@@ -119,7 +119,7 @@ class RecoverReport:
         if facts.missing_members is None:  # otherwise a finding says it
             for server in (server for server in facts.unlisted_servers if server.name not in facts.retired):
                 steps.append(NextStep.of("recover.unlisted", rejoin_action(facts, server).line, name=server.name))
-        return Report(result=lines, next_steps=steps)
+        return Report(result=lines, next_steps=steps, later_steps=found.later_steps)
 
 
 def errors_in(findings: Sequence[Finding]) -> list[Finding]:

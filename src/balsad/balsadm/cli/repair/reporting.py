@@ -26,7 +26,7 @@ def say_backups(context: Context, began: float) -> None:
         return
 
     def advise_status(text_id: str, **facts: object) -> None:
-        output.show(Report(next_steps=[NextStep(Note(text_id, facts), "balsadm status")]))
+        output.show(Report(later_steps=[NextStep(Note(text_id, facts), "balsadm status")]))
 
     try:
         archive = context.backups.recent_archive(patient=False)

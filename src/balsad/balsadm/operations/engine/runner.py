@@ -376,7 +376,7 @@ class Runner:
             output.show_failure([Note("operation.unverified", {})])
             raise operation.fail(self.session.problem_of(error)) from error
         operation.journal.write(END, StepState.DONE)
-        output.show(Report(result=outcome.sentences, next_steps=outcome.next_steps))
+        output.show(Report(result=outcome.sentences, later_steps=outcome.next_steps))
         operation.runtime.data_gate.advise_merge(operation.intent().hosts)
 
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:

@@ -93,11 +93,11 @@ def describe_diagnoses(
         if first.explained_id:
             items.append(Indented(Note(f"means.{first.message_id}", {})))
             if not (has_way_out and _REPAIR.search(texts(f"do.{first.message_id}"))):
-                items.append(Indented(Note(f"do.{first.message_id}", {})))
+                items.append(Indented(NextStep(Note(f"do.{first.message_id}", {}))))
         elif first.setting_places:
             continue
         elif first.log_command and first.log_command not in known and (line or not has_way_out):
-            items.append(Brief(NextStep.of("diagnosis.log-of", first.log_command, member=first.member)))
+            items.append(Indented(NextStep.of("diagnosis.log-of", first.log_command, member=first.member)))
     return items
 
 

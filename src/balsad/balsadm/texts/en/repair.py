@@ -68,7 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.two-histories": "{member} (log {log}) and {other} (log {other_log}) have the same cluster ID but different histories: one of them lost its data and restarted empty. Nothing was changed. Choose the source with --from NAME; the longer log is usually right.",
     "problem.host-taken": "{who} has been repairing {member} since {since}. Wait until that operation has finished. If it is no longer running, its lock expires within a minute.",
     "problem.repair-runs": "Another balsadm process is running repair {repair}.",
-    "problem.repair-unfinished": "Operation {repair} of this cluster was interrupted. Finish it with `balsadm recover resume`, or give it up with `balsadm recover abandon`.",
+    "problem.repair-unfinished": "Nothing was changed, because operation {repair} of this cluster was interrupted. It must first be finished or given up.",
     "problem.repair-of-another": "{name} has no interrupted repair, but {known} has. Select that cluster with -C or --endpoints.",
     "problem.not-in-time": "Timed out after {seconds} s waiting for {awaited}.{detail} For details: balsadm status",
     "problem.member-of-another": "{name} belongs to cluster {found}, not {wanted}; nothing was changed. First run: balsadm recover member {name}",

@@ -24,7 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.aside": "Any old data is in {aside:and} on each host.",
     "diagnosis.logs": "  {members:and} {members:logs|log}: {line}",
     "diagnosis.states": "  State of {members:and}: {state}",
-    "diagnosis.log-of": "  To read the log of {member}:",
+    "diagnosis.log-of": "To read the log of {member}:",
     "situation.writes-elsewhere.back": "If the cluster was restored or emptied by mistake, go back to {first}:",
     "otherwise.writes-elsewhere.back": "If that was intended, keep the cluster as it is: {command}",
     "keys.cut": "{named} and {count:,} more (-v lists them)",
@@ -51,4 +51,5 @@ TEXTS: Final[dict[str, str]] = {
     "situation.persists.log": "That has not helped. Correct the cause shown above, and repeat this command. If the cause is unclear, read the log:",
     "plan.same-steps": "The steps are the same as in the repair above.",
     "recover.serves.uncompared": "{name} serves requests, but its data could not be checked completely.",
+    "next.later": "After that:",
 }

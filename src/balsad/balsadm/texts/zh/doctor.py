@@ -42,7 +42,7 @@ TEXTS: Final[dict[str, str]] = {
     "status.edge": "{name} 存在风险：{alive} / {count} 个投票成员正常。不能再有成员故障。",
     "status.alone": "{name} 健康：只有一个投票成员 {leader}，没有冗余。",
     "status.hidden": "{name} 可用，leader 为 {leader}。从本机只能检查 {alive} / {count} 个投票成员，无法确定可容忍几个成员故障。",
-    "status.alarm": "{name} 因告警（{alarms}）拒绝写入：{alive} / {count} 个投票成员健康，leader 为 {leader}。",
+    "status.alarm": "{name} 因告警（{alarms}）拒绝写入。",
     "status.no-leader": "{name} 没有 leader，无法写入。",
     "status.unknown": "从本机看不到 {name} 的多数派。它可能仍在为其他客户端提供服务。",
     "status.space": "数据库大小：占配额 {quota} 的 {share} %。",

@@ -68,7 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.two-histories": "{member}（日志 {log}）和 {other}（日志 {other_log}）的集群 ID 相同但历史不同：其中一个丢失数据后以空数据重启过。未做任何更改。请用 --from NAME 选择数据源，通常日志较长的是对的。",
     "problem.host-taken": "{who} 从 {since} 起正在修复 {member}。请等待该操作结束。如果它已不再运行，锁会在一分钟内过期。",
     "problem.repair-runs": "另一个 balsadm 进程正在执行修复 {repair}。",
-    "problem.repair-unfinished": "此集群的操作 {repair} 曾被中断。请用 `balsadm recover resume` 完成它，或用 `balsadm recover abandon` 放弃它。",
+    "problem.repair-unfinished": "此集群的操作 {repair} 曾被中断，因此未做任何更改。必须先完成或放弃该操作。",
     "problem.repair-of-another": "{name} 没有被中断的修复，但 {known} 有。请用 -C 或 --endpoints 选择该集群。",
     "problem.not-in-time": "等待{awaited}超时（{seconds} 秒）。{detail}查看详情：balsadm status",
     "problem.member-of-another": "{name} 属于集群 {found}，而不是 {wanted}，未做任何更改。请先运行：balsadm recover member {name}",

@@ -24,7 +24,7 @@ TEXTS: Final[dict[str, str]] = {
     "rebuild.aside": "各主机上的旧数据（如果有）在 {aside:and} 中。",
     "diagnosis.logs": "  {members:and} 的日志：{line}",
     "diagnosis.states": "  {members:and} 的状态：{state}",
-    "diagnosis.log-of": "  查看 {member} 的日志：",
+    "diagnosis.log-of": "查看 {member} 的日志：",
     "situation.writes-elsewhere.back": "如果集群是被误恢复或误清空的，请退回到 {first}：",
     "otherwise.writes-elsewhere.back": "如果这是有意为之，请保持集群现状：{command}",
     "keys.cut": "{named}，另有 {count:,} 个（-v 可列出）",
@@ -51,4 +51,5 @@ TEXTS: Final[dict[str, str]] = {
     "situation.persists.log": "这一步没有奏效。请排除上述原因，然后再次运行此命令。如果原因不明，请查看日志：",
     "plan.same-steps": "步骤与上面的修复相同。",
     "recover.serves.uncompared": "{name} 仍在处理请求，但未能完整检查其数据。",
+    "next.later": "在此之后：",
 }
