@@ -99,6 +99,7 @@ nav:
       - compatibility.md
   - Internals:
       - ARCHITECTURE.md
+      - internals/changes.md
       - internals/raft.md
       - internals/data-files.md
       - internals/backup-format.md

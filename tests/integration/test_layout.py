@@ -215,8 +215,9 @@ def test_layout_architecture_lists_the_layers_in_the_enforced_order(heading: str
     assert documented == sorted(documented)
 
 
-def test_layout_paths_in_the_architecture_exist() -> None:
-    text = re.sub(r"\]\(.*?\)", "", (ROOT / "docs" / "ARCHITECTURE.md").read_text())
+@pytest.mark.parametrize("page", ["ARCHITECTURE.md", "internals/changes.md"])
+def test_layout_paths_in_the_architecture_exist(page: str) -> None:
+    text = re.sub(r"\]\(.*?\)", "", (ROOT / "docs" / page).read_text())
     names = re.findall(r"(?<![\w/.*-])[a-z0-9_]+(?:/[a-z0-9_]+)*/?(?:\.py)?(?![\w/*.-])", text)
     bases = (SOURCE, SOURCE / "server", SOURCE / "balsadm", ROOT)
     paths = [name for name in names if "/" in name or name.endswith(".py")]
