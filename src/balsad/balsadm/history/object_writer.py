@@ -53,6 +53,8 @@ class Outcome:
     """The keys that were skipped, because clients have changed them since the plan."""
     stranded: dict[bytes, bytes] = field(default_factory=dict)
     """The objects that were skipped because of another one, each with that one."""
+    replaced: list[bytes] = field(default_factory=list)
+    """The objects that were skipped, but that controllers create by themselves."""
     vanished: list[bytes] = field(default_factory=list)
     """The objects that were written, and are deleted or terminating now."""
 
@@ -193,10 +195,12 @@ class ObjectWriter:
 
     def _skip(self, keys: Sequence[bytes]) -> None:
         self._skipped.update(keys)
+        self._outcome.replaced += filter(self._is_replaceable, keys)
         self._outcome.changed += [key for key in keys if not self._is_replaceable(key)]
 
     def _strand(self, stranded: dict[bytes, bytes]) -> None:
         self._skipped.update(stranded)
+        self._outcome.replaced += filter(self._is_replaceable, stranded)
         self._outcome.stranded.update(item for item in stranded.items() if not self._is_replaceable(item[0]))
 
     def _is_replaceable(self, key: bytes) -> bool:

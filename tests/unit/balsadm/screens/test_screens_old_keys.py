@@ -71,4 +71,5 @@ def test_undo(screen):
     shown.show(reports.rollback_report(LAYOUT, missing=keys("/registry/secrets/shop/s", 100), changed=[]))
     shown.show(reports.existing_report(LAYOUT, [owner], reports.Source("2h")))
     shown.show(reports.objects_report(plan, reports.Source())).confirm(Note("restore.step-put", {"count": 100}))
-    shown.show(reports.outcome_report(LAYOUT, Outcome(), Note("k8s.undone", {"count": 100}))).check()
+    outcome = Outcome(replaced=[b"/registry/pods/shop/web-0"])
+    shown.show(reports.outcome_report(LAYOUT, outcome, Note("k8s.undone", {"count": 100}))).check()

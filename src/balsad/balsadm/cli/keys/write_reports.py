@@ -138,8 +138,8 @@ def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: Source) 
 
 
 def outcome_report(layout: ObjectLayout, outcome: Outcome, done: Note) -> Report:
-    """Its lists are never cut, because a second run would not print them again."""
-    result: list[Item] = [done]
+    """The lists of failures are never cut, because a second run would not print them again."""
+    result: list[Item] = [done, *_counted("objects.replaced", layout, outcome.replaced)]
     next_steps = []
     if outcome.changed:
         result.append(Note("keys.meanwhile", {"count": len(outcome.changed)}))

@@ -50,6 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "objects.unchecked": "The owners of {count} {count:object|objects} cannot be checked, because of encryption, permissions or another API server. Encrypted objects are written after the kinds that usually own them.",
     "objects.existing": "{count} {count:object|objects} {count:was|were} changed or recreated since, and {count:is|are} skipped:",
     "objects.replace": "If you need that version of a skipped object, replace the present one by its key:",
+    "objects.replaced": "{count} {count:object was|objects were} left to the controllers, which create {count:it|them} again: {keys}",
     "objects.vanished": "{count} {count:object|objects} {count:was|were} deleted again, or {count:is|are} terminating:",
     "objects.after-vanishing": "Check that the owners of the deleted objects exist. Then restart kube-controller-manager, which remembers deleted owners, and restore the objects with `k8s undo`.",
     "finding.object-left-out": "{about} is left out, because {lacks} is missing or was recreated.",

@@ -50,6 +50,7 @@ TEXTS: Final[dict[str, str]] = {
     "objects.unchecked": "由于加密、权限或属主位于其他 API server，无法检查 {count} 个对象的属主。加密的对象会在通常拥有它们的资源类型之后写入。",
     "objects.existing": "{count} 个对象之后被修改或重建过，将跳过：",
     "objects.replace": "如果需要被跳过对象的那个版本，请按键名替换当前版本：",
+    "objects.replaced": "{count} 个对象交由控制器重新创建：{keys}",
     "objects.vanished": "{count} 个对象再次被删除，或正在删除中：",
     "objects.after-vanishing": "请确认被删除对象的属主存在。然后重启 kube-controller-manager（它会记住已删除的属主），再用 `k8s undo` 恢复这些对象。",
     "finding.object-left-out": "{lacks} 缺失或已被重建，因此不恢复 {about}。",
