@@ -57,6 +57,9 @@ def test_a_lost_member_is_replaced(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         assert "m2 has not responded" in done["reason"]
         (call,) = balsadm("-w", "json", "audit", "--call", "recover").json["result"]["entries"]
         assert (call["user"], call["request"]["member"], call["result"]) == ("guard", "m2", "OK")
+        guards.assert_quiet()
+        assert balsadm("restore", "latest", "--yes").code == 0
+        guards.assert_quiet()
 
 
 @pytest.mark.slow

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.backup.targets import open_target
 from tests.kit import judges
 from tests.kit.balsadm.backup_places import s3
+from tests.kit.balsadm.quiet import QUIET_COMMANDS
 from tests.kit.hosts.loopback import serve_s3
 from tests.kit.hosts.tls_cluster import DATA_DIR, run_scenarios
 from tests.kit.processes.failures import json_output
@@ -128,6 +129,8 @@ def disaster(cluster):
         command = f"{BALSADM} get /config --at backup:latest"
         wait_until(lambda: "afterwards" in host.run(command, check=False), "the change is stored", interval_s=2)
         assert_encrypted(url, settings)
+        for words in QUIET_COMMANDS:
+            on_host(host, " ".join(words))
 
 
 def mistakes(cluster):

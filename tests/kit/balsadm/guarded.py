@@ -7,12 +7,14 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from typing import Any
 
 from balsad.balsadm.guard import state
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.quiet import QUIET_COMMANDS, UNRELATED
 from tests.kit.checkers.healthy_voters import none_is_ended
 from tests.kit.hosts.recover_hosts import Hosts
 from tests.kit.tiers import FULL_SOAK
@@ -84,6 +86,16 @@ class Guards:
     def alerts(self):
         paths = self.cluster.folder.glob("guard*/guard/prod.json")
         return [alert for path in paths for alert in state.read(state.AlertState, str(path)).troubles]
+
+    def assert_quiet(self) -> None:
+        """After an operation, no check fails, and the guards' next whole check finds nothing to warn about."""
+        for command in QUIET_COMMANDS:
+            done = balsadm(*command)
+            assert done.code == 0, f"{command[0]}: {done.out}{done.error}"
+        since, paths = time.time(), list(self.cluster.folder.glob("guard*/guard/prod.json"))
+        self.wait(lambda: all(state.read(state.AlertState, str(path)).looked > since for path in paths), "a check")
+        warnings = [alert for alert in self.alerts() if alert.seen > since and alert.severity != "info"]
+        assert paths and not [alert for alert in warnings if alert.id not in UNRELATED]
 
     def in_exchange(self) -> list[int]:
         """Those that are replacing a member: the old one is removed, or will be at once."""
