@@ -37,7 +37,8 @@ def found(root: Path, *ids: str) -> dict[str, dict[str, str]]:
     """Run `doctor` and return its findings by ID."""
     result = balsadm("doctor", *ids, f"--root={root}", "-w=json")
     whole = result.json
-    assert result.code == int(bool(whole["findings"] or (ids and whole["result"]["not_checked"]))), result.error
+    has_problem = any(finding["severity"] != "info" for finding in whole["findings"])
+    assert result.code == int(bool(has_problem or (ids and whole["result"]["not_checked"]))), result.error
     assert all(finding["remedy"] for finding in whole["findings"]), whole["findings"]
     return {finding["id"]: finding for finding in whole["findings"]}
 
