@@ -213,6 +213,32 @@ def rolled_back_and_compacted(stage):
     assert stage.run(f"recover member {holder.name} --dry-run")["result"]["lost_writes"]["state"] == "some"
 
 
+@scene(size=3)
+def majority_reverted(stage):
+    """No log, file time or sampled write shows it, but only the third member has one key."""
+    *majority, holder = stage.hosts
+    stage.beat(3)
+    for host in majority:
+        host.stop()
+    earlier = {path: path.read_bytes() for host in majority for path in host.path(MEMBER).rglob("*") if path.is_file()}
+    for host in majority:
+        host.start()
+    stage.write("late", 1)
+    stage.beat(20)
+    for host in (holder, *majority):
+        host.stop()
+    for path, content in earlier.items():
+        path.write_bytes(content)
+    for host in majority:
+        host.start(ETCD_SNAPSHOT_COUNT="10")
+    stage.write("new", 1)
+    stage.beat(60)
+    stage.stops_at("two-histories", 3)
+    (step,) = stage.run("recover --from m1 --dry-run")["result"]["steps"]
+    (lost,) = step["result"]["lost_writes"]["keys"]
+    assert (lost["judgement"], lost["own"]["names"]) == ("proven", ["late"])
+
+
 @scene()
 def all_disks_rolled_back(stage):
     """Only a snapshot has the lost key. No file time shows the rollback, and no sampled write can be looked up."""

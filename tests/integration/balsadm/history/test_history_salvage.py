@@ -19,7 +19,13 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import membership_in
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
-from balsad.balsadm.survey.member_files.stored_keys import read_member_keys, read_served_keys
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.member_files.stored_keys import (
+    read_applied_keys,
+    read_member_keys,
+    read_served_keys,
+    remembering_keys,
+)
 from balsad.server.embed import open_member
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.db_file import open_view
@@ -97,6 +103,23 @@ def test_writes_that_a_member_has_skipped_are_salvaged_but_not_served(original: 
     host = MemberHost(name="default", data_dir=str(data))
 
     assert set(read_served_keys(host).entries) < set(read_member_keys(host).entries) == set(KEYS)
+
+
+def test_a_run_reads_the_keys_of_a_stopped_member_again_only_after_a_change(original: Path, data: Path) -> None:
+    host = MemberHost(name="default", data_dir=str(data))
+    with remembering_keys():
+        first = read_applied_keys(host, *read_positions([host]))
+        assert read_applied_keys(host, *read_positions([host])) is first
+        shutil.copyfile(original / "old.db", data / DB)
+        assert set(read_applied_keys(host, *read_positions([host])).entries) < set(first.entries)
+
+
+def test_entries_after_the_last_index_are_left_out_and_are_no_damage(original: Path, data: Path) -> None:
+    shutil.copyfile(original / "old.db", data / DB)
+    host = MemberHost(name="default", data_dir=str(data))
+    (position,) = read_positions([host])
+
+    assert set(read_member_keys(host, position, position.writes[-1] - 1).entries) == set(KEYS[:-1])
 
 
 def test_damage_that_the_db_covers_loses_nothing(original: Path, data: Path) -> None:

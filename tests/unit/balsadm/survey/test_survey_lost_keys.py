@@ -1,6 +1,7 @@
 """How a comparison of keys corrects a plan's statement about lost writes."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -8,6 +9,7 @@ from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -183,3 +185,17 @@ def test_all_keys_are_compared_unless_the_sample_of_an_intact_file_agrees(monkey
     kept = kept_evidence.with_samples(by_logs, [MemberHost(name="m1")], [member], lambda sample: Sampled())
 
     assert bool(groups_to_compare(kept, [member], (), hashes_differ=False)) is is_compared
+
+
+def test_a_member_that_runs_beside_a_majority_without_serving_is_compared(monkeypatch):
+    ours, theirs = shared().create("/new/", 40), shared().create("/orders/", 30)
+    monkeypatch.setattr(displaced_keys, "supervisor_of", Mock())
+    monkeypatch.setattr(displaced_keys, "compare_hashes", lambda cluster: Match.SAME)
+    monkeypatch.setattr(displaced_keys, "read_applied_keys", lambda *_: theirs.keys())
+    cluster, hosts = Mock(serving=lambda urls: []), [MemberHost(name="m1")]
+
+    (loss,), _ = displaced_keys.compare_displaced(
+        cluster, Mock(), CLUSTER, lambda _: ours.keys(), hosts, [MEMBER], [MEMBER]
+    )
+
+    assert (loss.judgement, loss.own.count) == (Judgement.PROVEN, 30)

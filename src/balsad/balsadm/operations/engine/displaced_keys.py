@@ -17,6 +17,7 @@ from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
+from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
@@ -56,7 +57,7 @@ def compare_displaced(
                 keys = _read_files(host, first, with_uncommitted=needs_log)
             # The kept keys are read second, so that a running cluster is not behind.
             comparison = compare(read_kept_keys(0), keys)
-            if comparison.theirs.may_be_earlier_state and comparison.theirs.own and kept.follows(first):
+            if comparison.theirs.may_be_earlier_state and comparison.theirs.own and isinstance(kept, KeptCluster):
                 comparison = _compare_at_its_revision(read_kept_keys, keys) or comparison
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)

@@ -56,6 +56,8 @@ class KeptCluster(Kept):
         return position.has_writes and not (self.has_last_write and position.has_exact_revision)
 
     def is_conclusive(self, position: DataPosition) -> bool:
+        if position.is_reported:
+            return True  # the files of a running pod cannot be read, so its history stays UNKNOWN
         # Members that were restored from different snapshots share a log, so a readable db file must agree too.
         is_db_accounted_for = self.has_last_write or not position.has_db or bool(position.db_reason)
         if not is_db_accounted_for or not position.has_log or self.may_have_left_behind(position):

@@ -58,6 +58,8 @@ class KeptLog(Kept):
     def is_conclusive(self, position: DataPosition) -> bool:
         if not position.has_applied_writes:
             return True  # it has only its log, which `lacks` compares
+        if self._are_files_in_use(position):
+            return True  # they cannot be read, so its history stays UNKNOWN
         # A member can have the source's log and yet more keys. Its revision is then too high for its index.
         return position.name in self.confirmed and revisions_fit_indexes(position, self.source)
 

@@ -33,18 +33,17 @@ def describe_loss(
     has_other_write = is_proven_loss(estimate.lacks(member))
     is_proven_by_keys = _keys_prove_lost_writes(estimate, member, comparison, is_corrupt=is_corrupt)
     may_lose_values = is_proven_by_keys or has_other_write or estimate.may_have_left_behind(member)
-    permanent = own_keys(theirs)
     return KeyLoss(
         members=tuple(position.name for position in group),
         write_marks=tuple(map(write_mark, group)),
         judgement=judge(comparison, has_other_write=has_other_write, is_server=is_proven_by_keys),
         own=KeyList.of(theirs.own, set(theirs.leased)),
-        permanent=KeyList.of(permanent),
+        permanent=KeyList.of(own_keys(theirs)),
         conflicts=KeyList.of(comparison.conflicts if may_lose_values else (), comparison.leased),
         deleted=KeyList.of(_deleted_keys(estimate, member, comparison) if is_proven_by_keys else (), comparison.leased),
         is_other_history=is_proven_by_keys and _are_writes_of_other_history(estimate, member, comparison),
         may_be_earlier_state=theirs.may_be_earlier_state,
-        can_be_merged=comparison.common is not None and bool(permanent),
+        can_be_merged=comparison.common is not None and bool(own_keys(theirs)),
         objects=find_lost_objects(theirs),
     )
 
@@ -127,8 +126,6 @@ def _needs_comparison(estimate: Kept, position: DataPosition, serving: Sequence[
         return True
     if position in serving and estimate.follows(position) and estimate.history(position) is Match.SAME:
         return False  # its hash would show a difference
-    if position.is_reported:
-        return position in serving  # the files of a running pod cannot be read
     return not estimate.is_conclusive(position)
 
 
@@ -144,7 +141,7 @@ def _add_to_group(position: DataPosition, groups: list[list[DataPosition]]) -> N
 def _is_covered_by(position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
     has_intact_db = not later.db_reason
-    return has_intact_db and position.db_revision <= later.revision and _have_one_history(position, later)
+    return has_intact_db and _have_one_history(position, later)
 
 
 def _have_one_history(position: DataPosition, later: DataPosition) -> bool:
@@ -178,9 +175,7 @@ class ComparedKept(Kept):
         compared, estimated = self._comparison_of(position), self.estimate.history(position)
         if compared is None:
             return estimated
-        if estimated is Match.DIFFERENT:  # a proof, which keys cannot overrule
-            return estimated
-        if compared.is_other_history:
+        if estimated is Match.DIFFERENT or compared.is_other_history:  # each is a proof
             return Match.DIFFERENT
         if compared.may_be_deleted and compared.judgement is not Judgement.NOTHING:
             return Match.UNKNOWN  # only the member has /jobs/0: that key is lost, or a client has deleted it
@@ -224,8 +219,7 @@ class ComparedKept(Kept):
 
     def covers_only_keys(self, position: DataPosition) -> bool:
         """Whether `lacks` may omit changes to users, roles and leases. A lost entry without a key may be one."""
-        has_lost_other_entries = is_proven_loss(self.estimate.lacks(position)) and self._has_lost_no_key(position)
-        return has_lost_other_entries or self.estimate.covers_only_keys(position)
+        return self._has_lost_no_key(position) or self.estimate.covers_only_keys(position)
 
     def _has_lost_no_key(self, position: DataPosition) -> bool:
         """Whether the kept data has every key of a member of another history, exactly as it is."""
