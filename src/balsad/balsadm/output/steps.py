@@ -11,9 +11,9 @@ from balsad.balsadm.texts import Note
 
 
 class StepProgress:
-    def __init__(self, output: Output, count: int, *, has_shown_plan: bool) -> None:
+    def __init__(self, output: Output, count: int) -> None:
         self._output, self._count = output, count
-        self._has_shown_plan = has_shown_plan and output.format != "json"
+        self._has_shown_plan = output.format != "json"
         self._number, self._step, self._began = 0, "", 0.0
 
     def begin(self, number: int, step: str) -> None:

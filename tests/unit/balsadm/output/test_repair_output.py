@@ -42,7 +42,7 @@ def test_a_short_step_adds_a_line_only_with_verbose(is_terminal, is_verbose, cou
     monkeypatch.setenv("COLUMNS", "80")
     output, lines, drawn = recording(is_terminal=is_terminal)
     output.is_verbose = is_verbose
-    progress = StepProgress(output, 2, has_shown_plan=True)
+    progress = StepProgress(output, 2)
 
     for number in (1, 2):
         progress.begin(number, "停止" * 50)

@@ -81,7 +81,7 @@ def test_refusal(screen):
 def test_unfinished_step(screen, problem):
     shown = plan(screen("balsadm restore latest --yes"), "latest", LostWrites(unexamined=MEMBERS))
     shown.output.retry_command = "balsadm restore latest"
-    progress = StepProgress(shown.output, 4, has_shown_plan=True)
+    progress = StepProgress(shown.output, 4)
     with progress.naming_failure():
         progress.begin(3, scenes.rebuild_steps()[2].written(shown.texts))
     shown.output.show_failure([Note("recover.partly", {})])

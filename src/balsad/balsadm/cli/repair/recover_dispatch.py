@@ -109,7 +109,8 @@ class _Terminal:
         if situation.question is Question.HISTORY:
             self._offer(self._report.choices(situation))
             self._offered = situation
-            return replace(answers, source=self._read("question.history", **situation.fields))
+            text_id = "question.history.merge" if situation.way_back or situation.objects else "question.history"
+            return replace(answers, source=self._read(text_id, **situation.fields))
         if situation.question is Question.SOURCE:
             return replace(answers, source=self._read("question.copy" if situation.copies else "question.source"))
         if situation.question is Question.LOST and self._is_yes("question.lost", members=", ".join(names)):

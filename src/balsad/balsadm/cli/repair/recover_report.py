@@ -66,7 +66,10 @@ class RecoverReport:
         causes = describe_diagnoses(self._texts, diagnoses, has_way_out=has_way_out, known=known)
         new = [item for item in causes if item not in self._causes]
         self._causes += new
-        return new
+        is_located = (
+            persisting(facts, situation).facts.get("variant") == "setting"
+        )  # that says more than any explanation
+        return list(map(Detail, new)) if is_located else new
 
     def _new_copies(self, facts: Facts, choices: Sequence[DataCopy]) -> list[Item]:
         earlier, self._copies = self._copies, describe_copies(facts.copies, choices)

@@ -209,7 +209,9 @@ class Runner:
             cluster_lock = lock.ClusterLock(operation.cluster, Owner.of(journal))
             data_gate = DataGate(operation.cluster, journal, self.output)
             _refuse_overtaken(journal)
-            self.output.say("recover.remaining" if is_dry_run else "recover.resumes", id=journal.id)
+            self.output.show(
+                Report(plan=[Note("recover.remaining" if is_dry_run else "recover.resumes", {"id": journal.id})])
+            )
             with self._reporting_interruption(operation):
                 _require_same_cluster(operation)
                 on_all(intent.hosts, partial(_require_disks_if_reachable, intent))
@@ -222,7 +224,8 @@ class Runner:
                 )
             if needs_confirmation or is_dry_run:
                 self._confirm_remaining(operation)
-            self.output.show_plan(())
+            else:
+                self.output.show_plan(self._remaining_steps(operation))
             with _releasing(cluster_lock, journal), self._reporting_interruption(operation):
                 if BASELINE in journal.facts:
                     baseline = of_plain(Baseline, journal.facts[BASELINE])
@@ -235,12 +238,15 @@ class Runner:
                 if displacement is not None:
                     data_gate.require_unchanged(displacement)
                     data_gate.record()
-                self._perform(operation, cluster_lock, claim, baseline, data_gate, is_resumed=True)
+                self._perform(operation, cluster_lock, claim, baseline, data_gate)
+
+    def _remaining_steps(self, operation: Operation[Any]) -> list[str]:
+        return [self._describe(step) for step in operation.steps() if step.id not in operation.journal.done]
 
     def _confirm_remaining(self, operation: Operation[Any]) -> None:
         journal = operation.journal
         try:
-            self.confirm([self._describe(step) for step in operation.steps() if step.id not in journal.done])
+            self.confirm(self._remaining_steps(operation))
         except Problem as problem:
             self.output.show_failure([Note("recover.asks-again", {})])
             raise problem.suggest("balsadm recover abandon", "balsadm recover resume --yes") from None
@@ -310,8 +316,6 @@ class Runner:
         claim: TargetClaim,
         baseline: Baseline,
         data_gate: DataGate,
-        *,
-        is_resumed: bool = False,
     ) -> None:
         journal, output = operation.journal, self.output
         interrupted = set(journal.begun)
@@ -327,7 +331,7 @@ class Runner:
             if state is StepState.DONE:
                 progress.end()
                 return
-            progress.begin(number, self._describe(step))
+            progress.begin(listed.index(step.id) + 1 if step.id in listed else number, self._describe(step))
             cluster_lock.require_held()
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 _keep_contact(operation.cluster, pass_gate(step.disrupts), step.disrupts)
@@ -354,7 +358,8 @@ class Runner:
             steps = operation.steps()
             started = [host for step in steps if step.id in journal.done for host in step.starts]
             on_all(started, partial(_start_if_stopped, output))
-            progress = StepProgress(output, len(steps), has_shown_plan=not is_resumed)
+            listed = [step.id for step in steps if step.id not in journal.done]
+            progress = StepProgress(output, len(listed))
             with progress.naming_failure():
                 perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]

@@ -99,7 +99,7 @@ class FreeSpace(Operation[SpacePlan]):
     def outcome(self) -> Outcome:
         plan = self.plan
         text_fields: JournalFacts = {
-            "name": self.journal.cluster,
+            "name": self.runtime.session.connection.label,
             "path": plan.backup,
             "before": humanize_bytes(plan.size_before),
             "after": humanize_bytes(plan.size_after),

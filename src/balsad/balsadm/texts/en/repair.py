@@ -52,7 +52,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.partly": "The operation is not finished. No data directory was deleted.",
     "recover.none": "No repair was interrupted. Nothing to do.",
     "recover.starts-stopped": "{member} has stopped since it got its new data. Starting it again on {host}.",
-    "recover.resumes": "Resuming repair {id}.",
+    "recover.resumes": "Resuming repair {id}:",
     "space.full": "{name} refuses writes because its database is full. Largest prefixes:",
     "space.not-full": "{name} has no NOSPACE alarm. Largest prefixes:",
     "space.left": "Total: {total}; without history: {left}.",

@@ -52,4 +52,6 @@ TEXTS: Final[dict[str, str]] = {
     "plan.same-steps": "The steps are the same as in the repair above.",
     "recover.serves.uncompared": "{name} serves requests, but its data could not be checked completely.",
     "next.later": "After that:",
+    "question.history.merge": "To add keys, stop here and use a command above. Otherwise, whose data is kept, {first} or {second}? (Enter to stop)",
+    "next.doctor": "To see what is wrong, without changing anything:",
 }

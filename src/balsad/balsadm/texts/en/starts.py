@@ -19,7 +19,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unformed.apart": "If this is a new cluster, nothing is lost. The members run, but cannot connect to each other. Test each peer URL from the other hosts:",
     "otherwise.unformed": "If it has had data, start nothing. Mount its disk, or restore a snapshot: {command}",
     "recover.empty-start": "If this is a new cluster, nothing is lost. Start its members: {command}",
-    "situation.persists.setting": "The data is in place. Correct that setting, or the file that it names, for {members:and}. Then run:",
+    "situation.persists.setting": "The error remains. Correct that setting, or the file that it names, for {members:and}. Then run:",
     "recover.serves.restarting": "{name} serves requests, but not reliably.",
     "situation.restarting": "{members:and} {members:has|have} died at least twice within an hour. The last time it logged no reason, as after SIGKILL or an OOM kill. Read the kernel's log and its own:",
     "situation.restarting.out-of-memory": "{members:and} {members:has|have} died at least twice within an hour. The last cause was an OOM kill. Raise its memory limit, or add memory. To read its log:",

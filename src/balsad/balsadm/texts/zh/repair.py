@@ -52,7 +52,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.partly": "操作尚未完成。没有删除任何数据目录。",
     "recover.none": "没有被中断的修复，无需操作。",
     "recover.starts-stopped": "{member} 由本操作启动后又已停止，正在 {host} 上重新启动。",
-    "recover.resumes": "正在继续修复 {id}。",
+    "recover.resumes": "继续修复 {id}：",
     "space.full": "{name} 的数据库已满，拒绝写入。占用最多的前缀：",
     "space.not-full": "{name} 没有 NOSPACE 告警。占用最多的前缀：",
     "space.left": "合计 {total}；不含历史为 {left}。",

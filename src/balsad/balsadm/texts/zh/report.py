@@ -52,4 +52,6 @@ TEXTS: Final[dict[str, str]] = {
     "plan.same-steps": "步骤与上面的修复相同。",
     "recover.serves.uncompared": "{name} 仍在处理请求，但未能完整检查其数据。",
     "next.later": "在此之后：",
+    "question.history.merge": "如要取回键，请在此停止并使用上面的命令。否则，保留谁的数据，{first} 还是 {second}？（直接回车表示停止）",
+    "next.doctor": "查看问题所在（不做任何更改）：",
 }

@@ -19,7 +19,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.unformed.apart": "如果这是新集群，则没有任何损失。成员都在运行，但无法互相连接。请从其他主机测试每个 peer URL：",
     "otherwise.unformed": "如果它曾有数据，请不要启动任何成员，而应挂载其磁盘或恢复快照：{command}",
     "recover.empty-start": "如果这是新集群，则没有任何损失。请启动其成员：{command}",
-    "situation.persists.setting": "数据仍在。请为 {members:and} 更正该设置或它所指的文件，然后运行：",
+    "situation.persists.setting": "错误仍然存在。请为 {members:and} 修正该设置或它所指的文件，然后运行：",
     "recover.serves.restarting": "{name} 正在提供服务，但不稳定。",
     "situation.restarting": "{members:and} 在一小时内至少意外退出了两次。最后一次没有记录原因，SIGKILL 或 OOM kill 都会如此。请查看内核日志和它自己的日志：",
     "situation.restarting.out-of-memory": "{members:and} 在一小时内至少意外退出了两次。最后一次的原因是 OOM kill。请调高其内存上限或增加内存。查看其日志：",
