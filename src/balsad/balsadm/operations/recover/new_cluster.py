@@ -152,6 +152,8 @@ class NewCluster(Operation[ClusterPlan]):
             staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
 
     def _stop(self) -> None:
+        for host in self.plan.hosts:
+            self.runtime.claim.restarting(host.name, outage=True)
         on_all([HostWork(host, self.plan.stamp) for host in self.plan.hosts], HostWork.stop)
 
     def _place(self) -> None:

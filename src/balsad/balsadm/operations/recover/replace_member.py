@@ -174,6 +174,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _stop(self) -> None:
         """Stop the member. A pod's disk space can be checked only now, which is still before its removal."""
+        self.runtime.claim.restarting(self.plan.member)
         self._host.stop()
         is_checked_by_planner = supervisor_of(self.plan.host).is_data_reachable_while_running
         if not is_checked_by_planner and (leader := self.cluster.leader().status) is not None:
