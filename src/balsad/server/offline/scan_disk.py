@@ -78,7 +78,7 @@ class ScanDisk(RealDisk):
 class ScratchDisk(ScanDisk, UnsyncedDisk):
     """For temporary files."""
 
-    def fallocate(self, fd: int, offset: int, length: int) -> None:  # type: ignore[override]
+    def fallocate(self, fd: int, offset: int, length: int) -> None:
         """Leave a hole. A temporary log gets only a few entries, so reserving its 64 MB would waste time."""
         os.ftruncate(fd, max(os.fstat(fd).st_size, offset + length))
 
