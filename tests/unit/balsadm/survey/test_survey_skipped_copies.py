@@ -8,6 +8,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cli.diagnosis.copy_report import note_copies
+from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
@@ -18,8 +19,10 @@ from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.leads import select_leads
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead
+from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.readings.cluster import Unread
 from balsad.balsadm.texts import Texts
+from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.surveys import RIVAL, survey
 
 
@@ -85,3 +88,14 @@ def test_the_users_of_a_copy_without_lost_keys_are_not_dropped_silently(cluster_
     note_copies(output, survey("up", copies=(copy,)), ())
 
     assert [call.args[0] for call in output.note_once.call_args_list] == notes
+
+
+def test_the_note_on_a_backup_says_how_to_end_the_reports_of_status():
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", relation=Relation.CURRENT, is_running=True)
+    backup = DataCopy(kind=CopyKind.BACKUP, name="latest", judgement=Judgement.POSSIBLE, comparison=own_keys(0, 5))
+    output = Mock(result={})
+
+    note_possible_losses(output, [current, backup])
+
+    commands = [step.command for call in output.show.call_args_list for step in call.args[0].next_steps]
+    assert commands == ["balsadm diff --from latest", "balsadm recover --from m1"]

@@ -116,6 +116,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.conflicts": "Both {name} and {other} have changed {count:,} {count:key|keys}: {prefixes}.",
     "copy.deleted": "{name} has deleted {count} {count:key|keys} that {other} still has: {prefixes}.",
     "copy.unproven": "Only {name} has {count:,} {count:key|keys}: {prefixes}. Either clients have deleted {count:it|them}, or a restore has lost {count:it|them}. To see {count:it|them}: {command}",
+    "copy.dismiss": "If you do not need the keys that only {name} has, stop the reports about it:",
     "copy.merge": "If you need the keys that only {name} has:",
     "copy.given-up": "{count:,} {count:key remains|keys remain} only in {name}, which is then no longer reported: {prefixes}.",
     "copy.log-unreadable": "it is missing, damaged or unreadable",

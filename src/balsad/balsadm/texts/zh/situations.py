@@ -116,6 +116,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.conflicts": "{count:,} 个键在 {name} 和 {other} 中都被修改过：{prefixes}。",
     "copy.deleted": "{name} 删除了 {other} 中仍然存在的 {count} 个键：{prefixes}。",
     "copy.unproven": "仅 {name} 拥有 {count} 个键：{prefixes}。它们或是被客户端删除，或是在恢复时丢失。查看这些键：{command}",
+    "copy.dismiss": "如果不需要仅 {name} 拥有的键，可停止相关报告：",
     "copy.merge": "如果需要仅 {name} 拥有的键：",
     "copy.given-up": "{count} 个键仅保留在 {name} 中，此后不再报告该副本：{prefixes}。",
     "copy.log-unreadable": "它已缺失、损坏或无法读取",
