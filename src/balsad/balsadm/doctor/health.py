@@ -67,6 +67,7 @@ def examine(
     if depth is None:
         depth = scope.survey_depth(ids) if inspects_hosts else Depth.LOCAL
     survey = take_survey(sources, depth, new_addresses)
+    sources.output.end_progress()  # it no longer waits for a host
 
     facts, wanted = survey.facts, needs(ids)
     if SAMPLE in wanted:  # first, so that it does not measure the load of the other checks

@@ -5,11 +5,14 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import REFUSED, ConsentMissing
+from balsad.balsadm.base.problem import REFUSED, ConsentMissing, Problem
 from balsad.balsadm.cli.diagnosis.copy_report import note_copies
 from balsad.balsadm.cli.diagnosis.doctor import doctor_report
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
+from balsad.balsadm.history.salvage import BaseKind, Loss, Salvaged
+from balsad.balsadm.invocation.repairs.damaged_data import describe_salvage
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.copies.model import CopyKind, Relation
@@ -28,7 +31,7 @@ from tests.kit.balsadm.surveys import RIVAL, UNREAD
 CHECKS = ("no-leader", "member-down", "data-elsewhere", "cluster-mismatch")
 HEALTHY = site("up", "up", "up")
 FORMS = pytest.mark.parametrize("flag", ["", " --lang=zh", " -v"], ids=["en", "zh", "verbose"])
-FROM_SURVIVOR = "stop-all fetch-source apply-log make-all place-all compare-all"
+FROM_SURVIVOR = "stage-all stop-all fetch-source apply-log make-all place-all compare-all"
 
 
 class Run:
@@ -120,6 +123,24 @@ def test_set_back(screen, flag):
 
 def test_healthy(screen):
     Run(screen("balsadm recover")).conclude(has_changed=False).check()
+
+
+def test_only_a_member_that_balsadm_has_not_removed_is_offered_back(screen):
+    servers = tuple(KnownMember(name=f"m{at}", peer_urls=(f"https://10.0.0.{at}:2380",)) for at in (4, 5))
+    facts = replace(HEALTHY, installed=servers, retired=frozenset({"m4"}))
+    Run(screen("balsadm recover")).conclude(facts, has_changed=False).check()
+
+
+def test_missing_wal(screen):
+    shown, command = screen("balsadm recover data --yes -v"), "balsadm recover data --yes --accept-loss"
+    shown.output.retry_command = "balsadm recover data"
+    counts = {"replayed": 0, "index": 782, "revision": 735, "uncommitted": 0, "stray_rows": 0}
+    shown.show(
+        describe_salvage("m1", Salvaged(base=BaseKind("db"), damage=(), loss=Loss(is_end_unknown=True), **counts))
+    )
+    shown.show(Report(cost=[Finding(id="lost-log-end", about="m1", remedy="", facts={"revision": 735})]))
+    shown.output.fail(Problem("salvage-loss", code=REFUSED, member="m1", command=command))
+    shown.check()
 
 
 def test_possible_loss(screen):

@@ -65,7 +65,7 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         "is_complete": result.is_checked and not loss,
         "lost": asdict(loss),
     }
-    output.show(_describe(member, result))
+    output.show(describe_salvage(member, result))
     if loss.entries:
         output.find("lost-entries", about=member, ranges=_ranges(loss.entries))
     if loss.is_end_unknown:
@@ -76,7 +76,7 @@ def _report(context: Context, member: str, result: Salvaged) -> None:
         output.find("lost-buckets", about=member, buckets=", ".join(loss.buckets))
 
 
-def _describe(member: str, result: Salvaged) -> Report:
+def describe_salvage(member: str, result: Salvaged) -> Report:
     damage: list[Item] = []
     if result.damage:
         damage = [Note("salvage.damage", {"member": member}), *map(Indented, result.damage[:_SHOWN])]

@@ -194,7 +194,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.unapplied-entries": "Readable writes that cannot be applied in order, because they follow a lost entry or were on a lost page: {count}. The repair keeps them, with their values, in {path}",
     "column.entry": "entry",
     "column.operation": "operation",
-    "problem.salvage-loss": "Some data of {member} cannot be saved; nothing was changed. A backup is better only if it is newer than what can be saved. To accept the loss: {command}",
+    "problem.salvage-loss": "Some writes of {member} are lost, or may be; nothing was changed. A backup is better only if it is newer than what can be saved. To accept that: {command}",
     "problem.salvage-which": "The cluster has several members ({known}). Select one with --from NAME; add --dry-run to compare what each can save. If any member has intact data, use `balsadm recover quorum` instead.",
     "problem.nothing-to-salvage": "No keys can be salvaged from the data of {member}: {reason}. Nothing was changed. To restore a backup or a snapshot: balsadm recover --from COPY",
     "problem.newest-data-damaged": "{member} has the newest log, but its data is damaged: {reason}. No other member with an equal log is intact; nothing was changed. To salvage it, run `balsadm recover data --from NAME`. To use an older member or a backup and lose the newer writes, run `balsadm recover quorum` with --from NAME or --from latest.",

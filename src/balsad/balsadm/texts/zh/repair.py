@@ -194,7 +194,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.unapplied-entries": "位于丢失条目之后或丢失页面上的可读写入无法按顺序应用：{count} 条。执行修复时会连同值一起保存到 {path}",
     "column.entry": "条目",
     "column.operation": "操作",
-    "problem.salvage-loss": "{member} 的部分数据无法挽回，未做任何更改。只有备份比能抢救出的数据更新时，才应改用备份。接受损失并继续：{command}",
+    "problem.salvage-loss": "{member} 的部分写入已经或可能已经丢失；未做任何更改。只有比可抢救的数据更新的备份才是更好的选择。如要接受：{command}",
     "problem.salvage-which": "集群有多个成员（{known}）。请用 --from NAME 选择一个；加上 --dry-run 可比较各成员能抢救多少。如有成员的数据完好，请改用 `balsadm recover quorum`。",
     "problem.nothing-to-salvage": "无法从 {member} 的数据中抢救出任何键：{reason}。未做任何更改。要从备份或快照恢复：balsadm recover --from COPY",
     "problem.newest-data-damaged": "{member} 的日志最新，但数据已损坏：{reason}。日志同样新的成员中没有完好的，未做任何更改。要抢救其数据，请运行 `balsadm recover data --from NAME`。要改用较旧的成员或备份（会丢失较新的写入），请加上 --from NAME 或 --from latest 运行 `balsadm recover quorum`。",

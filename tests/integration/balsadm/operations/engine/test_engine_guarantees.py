@@ -152,7 +152,8 @@ def test_data_that_has_changed_since_its_check_is_not_moved(checksum, written, t
 
     with pytest.raises(Problem, match=placement.CHANGED):
         placement.retire(host, "stamp", checked)
-    assert member.is_dir()
+    assert member.is_dir() and not placement.is_retired(host)
 
     placement.retire(host, "stamp", placement.fingerprint(host))
+    assert placement.is_retired(host)
     assert (member.with_name("member.stamp") / written).read_text() == "new"
