@@ -92,6 +92,8 @@ class Recovery:
         self.outdated: set[RecoveryAction] = set()
         """Actions that were planned, but never began. Each may be planned once more."""
         self.has_used_source = False
+        self._earlier_states: set[str] = set()
+        """The copies that a later one has continued. A merge of them would revive the keys deleted in between."""
 
     @remembering_keys()
     def run(self) -> None:
@@ -159,6 +161,7 @@ class Recovery:
         ):
             raise report.failure
         self._note_replacements(report)
+        self._earlier_states.update(copy.name for copy in report.facts.copies if copy.continued_by)
         return report, situations(report.facts, self.answers)[0]
 
     def _settled(self) -> tuple[Examination, Situation]:
@@ -240,7 +243,7 @@ class Recovery:
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
-            self.output.show(ways_to_merge(declined))
+            self.output.show(ways_to_merge([copy for copy in declined if copy.name not in self._earlier_states]))
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
     def _operate(self, report: Examination, situation: Situation, action: Operate) -> None:
