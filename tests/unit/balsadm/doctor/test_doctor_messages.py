@@ -306,7 +306,18 @@ def test_a_cause_of_days_ago_is_past_unless_it_is_an_alarm() -> None:
     assert (messages[1].count, str(messages[1].last_seen)) == (60, "2026-03-05 10:59:00")
 
 
+@pytest.mark.parametrize(("minutes", "expected"), [(range(40), []), ([0] * 40, ["certificate-names"])])
+def test_only_frequent_rejections_are_blamed_on_the_certificate_of_a_peer(minutes, expected) -> None:
+    rejection = "rejected connection on peer endpoint: x509: certificate is valid for 127.0.0.1, not 10.0.0.1"
+    log = log_line("05T09:59", "configuring peer listeners")
+    log += "".join(log_line(f"05T10:{minute:02}", rejection) for minute in minutes)
+
+    assert ranked(log) == expected
+
+
 POSTED = [
+    ('"failed to verify flags","error":"error converting YAML to JSON: yaml: line 2: found', "config-file-invalid"),
+    ('"failed to verify flags","error":"error unmarshaling JSON: while decoding JSON', "config-file-invalid"),
     ("W | etcdserver: failed to send out heartbeat on time (exceeded the 100ms timeout for 1.2s)", "disk-slow"),
     ("code = ResourceExhausted desc = grpc: received message larger than max (5 vs. 4)", "message-too-large"),
     ("[lua] config_etcd.lua:568: no healthy etcd endpoint available, next retry after 2s", "apisix-no-endpoint"),

@@ -90,6 +90,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
         "status=226/NAMESPACE",
     ),
     "data-dir-ambiguous": ("both member and proxy directories exist",),
+    "config-file-invalid": ("error converting YAML to JSON", "failed to verify flags*error unmarshaling JSON"),
     "listen-needs-ip": ("expected IP in URL for binding",),
     "advertise-needed": ("--advertise-client-urls is required when --listen-client-urls is set explicitly",),
     "election-too-short": ("should be at least as 5 times as",),

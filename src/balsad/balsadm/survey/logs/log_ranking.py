@@ -10,6 +10,7 @@ ordered by `_Rank`. Of two messages with the same rank, the more recent comes fi
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -44,6 +45,10 @@ _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _PLAINTEXT_ON_TLS_PORT: Final = "first record does not look like a TLS handshake"
 """balsadm's own test of a port causes this. A peer with the wrong scheme tries several times a second."""
+_REJECTED_ADDRESS: Final = re.compile(
+    r"rejected connection.*(certificate is (not )?valid for|any IP SANs|does not match any of DNSNames)"
+)
+"""balsadm causes this when it tries a client certificate on a peer port. A rejected peer also retries at once."""
 _PROBES_MAX: Final = 15
 """Up to this many such lines are taken for balsadm's own."""
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
@@ -146,6 +151,7 @@ class LoggedError:
 
 def rank_messages(text: str) -> list[LoggedMessage]:
     """The most important known messages of a log, or of one message that may be wrapped over several lines."""
+    text = _without_own_probes(text)
     entries = _collect_messages(text)
     if not entries and len(text) <= _LINE_CHARACTERS_MAX:
         return [LoggedMessage(message, text, count=1) for message in find_messages(text)]
@@ -154,6 +160,21 @@ def rank_messages(text: str) -> list[LoggedMessage]:
     informative = [entry for entry in entries if not _is_redundant(entry, entries)]
     informative.sort(key=lambda entry: (entry.is_past, entry.rank))  # stable, so the more recent stays first
     return informative[:SHOWN_MAX]
+
+
+def _without_own_probes(text: str) -> str:
+    """Remove rejections that are too rare to come from a peer. An excerpt without a start cannot show their rate."""
+    if not _STARTING.search(text):
+        return text
+    others = []
+    per_minute: Counter[datetime | None] = Counter()
+    for line in text.splitlines():
+        if _REJECTED_ADDRESS.search(line, endpos=_LINE_CHARACTERS_MAX):
+            time = _parse_time(line)
+            per_minute[time.replace(second=0) if time else None] += 1
+        else:
+            others.append(line)
+    return text if max(per_minute.values(), default=0) > _PROBES_MAX else "\n".join(others)
 
 
 def _has_timed_out_with_leader(text: str) -> bool:

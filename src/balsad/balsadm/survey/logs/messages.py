@@ -35,7 +35,7 @@ _ENVIRONMENT: Final = frozenset(
 )
 """Faults of the host, which etcd reports inside messages such as "failed to open database"."""
 _OF_ANY_PROGRAM: Final = _ENVIRONMENT | {
-    *("service-failed", "unit-timeout"),
+    *("service-failed", "unit-timeout", "config-file-invalid"),
     *("address-in-use", "connection-refused", "deadline-exceeded", "patroni-no-etcd", "message-too-large"),
     *("authority-unknown", "certificate-expired", "certificate-names", "certificate-refused"),
 }

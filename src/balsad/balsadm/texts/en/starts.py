@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.empty-start": "If this is a new cluster, nothing is lost. Start its members: {command}",
     "situation.persists.setting": "The error remains. Correct that setting, or the file that it names, for {members:and}. Then run:",
     "recover.serves.restarting": "{name} serves requests, but not reliably.",
-    "situation.restarting": "{members:and} {members:has|have} died at least twice within an hour. The last time it logged no reason, as after SIGKILL or an OOM kill. Read the kernel's log and its own:",
+    "situation.restarting": "{members:and} {members:has|have} died at least twice within an hour. The last time it logged no reason, as after SIGKILL or an OOM kill. Look for an OOM kill with `dmesg` on its host, and read its log:",
     "situation.restarting.out-of-memory": "{members:and} {members:has|have} died at least twice within an hour. The last cause was an OOM kill. Raise its memory limit, or add memory. To read its log:",
     "situation.restarting.fatal": "{members:and} {members:has|have} died at least twice within an hour. Its last error was: {line}. To read its log:",
     "situation.restarting.signal": "{members:and} {members:has|have} died at least twice within an hour. Another program has stopped it with a signal, such as a timer or a watchdog. To read its log:",

@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "recover.empty-start": "如果这是新集群，则没有任何损失。请启动其成员：{command}",
     "situation.persists.setting": "错误仍然存在。请为 {members:and} 修正该设置或它所指的文件，然后运行：",
     "recover.serves.restarting": "{name} 正在提供服务，但不稳定。",
-    "situation.restarting": "{members:and} 在一小时内至少意外退出了两次。最后一次没有记录原因，SIGKILL 或 OOM kill 都会如此。请查看内核日志和它自己的日志：",
+    "situation.restarting": "{members:and} 在一小时内至少意外退出了两次。最后一次没有记录原因，SIGKILL 或 OOM kill 都会如此。请在它的主机上用 `dmesg` 查找 OOM kill，并查看它的日志：",
     "situation.restarting.out-of-memory": "{members:and} 在一小时内至少意外退出了两次。最后一次的原因是 OOM kill。请调高其内存上限或增加内存。查看其日志：",
     "situation.restarting.fatal": "{members:and} 在一小时内至少意外退出了两次。最后一次的错误是：{line}。查看其日志：",
     "situation.restarting.signal": "{members:and} 在一小时内至少意外退出了两次。是其他程序（例如定时器或看门狗）用信号停止了它。查看其日志：",
