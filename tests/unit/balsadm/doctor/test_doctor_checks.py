@@ -33,7 +33,7 @@ from balsad.balsadm.survey.readings.cluster import (
     OpenRepair,
     Unread,
 )
-from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.sample_builder import SHORT, SLOW
@@ -275,6 +275,14 @@ def test_the_id_of_an_unstarted_member_is_not_taken_for_its_name() -> None:
     facts = replace(with_machine(flags={"initial-cluster": INITIAL}), members=(member(1), member(2), unstarted))
 
     assert diagnose(replace(facts, host_names=("etcd01", "etcd02", "etcd03")), ["name-mismatch"]) == []
+
+
+def test_a_server_that_was_first_started_alone_is_reported_with_that_cause() -> None:
+    rival = Rival(name="etcd04", endpoint="https://10.0.0.34:2379", cluster_id="c1", revision=1, is_twin=True)
+
+    (finding,) = diagnose(replace(HEALTHY, rivals=(rival,)), ["cluster-mismatch"])
+
+    assert "initial-cluster" in Texts("en").finding(finding.id, finding.about, finding.facts)
 
 
 def test_the_remedy_for_a_restored_cluster_updates_the_recorded_id() -> None:

@@ -75,6 +75,8 @@ def _servers_of_other_clusters(facts: Facts, expected_id: str | None) -> Iterato
     for rival in facts.rivals[:1]:
         state = "ahead" if rival.is_member else "rival"
         fields = {"state": state, "found": rival.cluster_id, "wanted": expected_id, "endpoint": rival.endpoint}
+        if rival.is_twin:
+            fields["variant"] = "started-alone"
         yield Finding(id="cluster-mismatch", about=rival.name, severity="error", remedy="", facts=fields)
 
 

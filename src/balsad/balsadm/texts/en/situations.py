@@ -49,6 +49,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.members-missing.removed": "{about} is installed on this machine and has data, but the cluster no longer has it as a member.",
     "finding.cluster-mismatch.ahead": "{about} has revisions that another member lacks, so reads may return different keys depending on the member.",
     "finding.cluster-mismatch.rival": "{about} serves a separate cluster at {endpoint}, and may accept writes.",
+    "finding.cluster-mismatch.rival.started-alone": "{about} serves a separate cluster at {endpoint}, and may accept writes. Its data was created for a single member, as when a package starts etcd before it is configured. Once a server has data, etcd ignores its initial-cluster.",
     "finding.member-down.lagging.starting": "{about} exchanges messages with the leader but does not serve clients yet, so its position in the log is unknown.",
     "finding.member-down.unstarted.running": "{about} was added to the cluster and its process runs, but it has not joined yet.",
     "finding.backups-have-more": "{about} has revision {revision}, but the backups reach revision {saved}. To keep those writes, restore the backups instead:",

@@ -49,6 +49,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.members-missing.removed": "{about} 已安装在本机且有数据，但已不是集群的成员。",
     "finding.cluster-mismatch.ahead": "{about} 拥有另一个成员没有的修订版本，因此从不同成员读到的键可能不同。",
     "finding.cluster-mismatch.rival": "{about} 在 {endpoint} 上运行着另一个独立的集群，也可能接受写入。",
+    "finding.cluster-mismatch.rival.started-alone": "{about} 在 {endpoint} 上运行着另一个独立的集群，也可能接受写入。它的数据是为单个成员创建的，例如软件包在配置完成之前就启动了 etcd。服务端已有数据时，etcd 会忽略 initial-cluster。",
     "finding.member-down.lagging.starting": "{about} 正在与 leader 通信，但尚未为客户端提供服务，因此无法得知它的日志位置。",
     "finding.member-down.unstarted.running": "{about} 已被添加到集群且进程在运行，但尚未加入。",
     "finding.backups-have-more": "{about} 的修订版本为 {revision}，而备份已到达修订版本 {saved}。要保留这些写入，请改为恢复备份：",
