@@ -86,26 +86,16 @@ def test_a_snapshot_that_changes_in_the_spool_is_no_backup(
     assert not snapshot.exists() and not Archive(target).backups()
 
 
-def test_a_restore_hashes_the_whole_file_unless_a_test_has(
+def test_the_whole_file_is_hashed_although_the_backup_is_verified(
     etcd: Member, target: DirectoryTarget, tmp_path: Path
 ) -> None:
     back_up([etcd.endpoint], target, tmp_path / "spool", prove=False)
     archive = Archive(target)
-    (untested,) = archive.backups()
-    wrong = replace(untested.manifest, file=replace(untested.manifest.file, sha256="0"))
-    tested = replace(untested, manifest=wrong, verdicts=("proof-1.json",))
+    (backup,) = archive.backups()
+    wrong = replace(backup.manifest, file=replace(backup.manifest.file, sha256="0"))
 
-    archive.read(tested, [], None, reuses_test=True)
-    for backup, reuses_test in (
-        (tested, False),
-        (replace(tested, verdicts=()), True),
-        (replace(tested, manifest=replace(wrong, proof="before packing")), True),
-    ):
-        with pytest.raises(Problem, match="backup-altered"):
-            archive.read(backup, [], None, reuses_test=reuses_test)
-    Path(target.path, tested.name, "part-0001").write_bytes(b"altered")
-    with pytest.raises(Problem, match="part-altered"):
-        archive.read(tested, [], None, reuses_test=True)
+    with pytest.raises(Problem, match="backup-altered"):
+        fetch(archive, replace(backup, manifest=wrong, verdicts=("proof-1.json",)), [], str(tmp_path / "db"))
 
 
 def test_any_flipped_byte_or_missing_part_is_reported(etcd: Member, target: DirectoryTarget, tmp_path: Path) -> None:

@@ -67,11 +67,6 @@ class Backup:
         return "proven" if self.verdicts[-1].startswith(VERIFIED_PREFIX) else "failed"
 
     @property
-    def was_read_back(self) -> bool:
-        """Whether its restore test has shown that the parts in its manifest unpack to the snapshot."""
-        return self.state == "proven" and not self.manifest.proof
-
-    @property
     def is_usable(self) -> bool:
         """Whether a restore may select it automatically."""
         return self.is_complete and self.state != "failed" and not self.manifest.member.behind
@@ -180,21 +175,12 @@ class Archive:
     # ---- reading
 
     def read(
-        self,
-        backup: Backup,
-        identities: Sequence[Any],
-        out: BinaryIO | None,
-        progress: Callable[[int], object] = int,
-        *,
-        reuses_test: bool = False,
+        self, backup: Backup, identities: Sequence[Any], out: BinaryIO | None, progress: Callable[[int], object] = int
     ) -> None:
         """Write a backup's db file to `out`; with None, only check its bytes. `progress` gets the size of each piece.
 
         Without identities, an encrypted backup is checked as it is stored. Raises Problem for a part that is missing,
         damaged or encrypted for another key.
-
-        `reuses_test`: if the backup `was_read_back`, the SHA-256 of each part and the decompressor's checksum imply
-        the SHA-256 of the whole file. Computing that again would take most of the time, on one core.
         """
         manifest = backup.manifest
         is_open = AGE not in manifest.packed or bool(identities)
@@ -205,14 +191,14 @@ class Archive:
         def fetch(number: int) -> bytes:
             return self._part(backup, number, identities, unpacked=is_open)
 
-        whole, hashes_whole = SnapshotDigest(), is_open and not (reuses_test and backup.was_read_back)
+        whole = SnapshotDigest()
         for number, piece in enumerate(in_order(fetch, range(1, len(manifest.parts) + 1))):
-            if hashes_whole:
+            if is_open:
                 whole.update(piece)
             if out is not None:
                 out.write(piece)
             progress(min(manifest.piece, manifest.file.size - number * manifest.piece))
-        if hashes_whole and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
+        if is_open and (whole.hexdigest() != manifest.file.sha256 or whole.has_wrong_checksum):
             self._record_damage(backup, part_name(backup.name, 1))
             raise Problem("backup-altered", name=backup.name, url=self.target.url)
 

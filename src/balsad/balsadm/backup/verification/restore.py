@@ -67,7 +67,7 @@ def build(
     backup = archive.find(chain.base.name)
     # The segments are compressed, so this is a lower bound.
     require_space(os.path.dirname(path), backup.manifest.file.size + sum(segment.size for segment in chain.segments))
-    fetch(archive, backup, identities, path, progress, reuses_test=True)
+    fetch(archive, backup, identities, path, progress)
     if not chain.segments and chain.revision == chain.base.revision:
         return Built(chain.revision)
     with _editing(path) as backend:
@@ -80,7 +80,7 @@ def build(
 def replace_users(archive: Archive, name: str, identities: Sequence[Any], path: str) -> None:
     """Give a db file the users, roles and authentication switch of a full backup. Raises Problem."""
     source = f"{path}.users"
-    fetch(archive, archive.find(name), identities, source, reuses_test=True)
+    fetch(archive, archive.find(name), identities, source)
     with _editing(path) as backend, open_view(source) as view:
         for bucket in (schema.AUTH, schema.AUTH_USERS, schema.AUTH_ROLES):
             for key, _ in backend.scan(bucket, b"", None):

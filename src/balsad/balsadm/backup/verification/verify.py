@@ -22,19 +22,13 @@ SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
 
 
 def fetch(
-    archive: Archive,
-    backup: Backup,
-    identities: Sequence[Any],
-    path: str,
-    progress: Callable[[int], object] = int,
-    *,
-    reuses_test: bool = False,
+    archive: Archive, backup: Backup, identities: Sequence[Any], path: str, progress: Callable[[int], object] = int
 ) -> None:
-    """Write a backup's db file to `path`, as `Archive.read` does; a partial file is removed. Raises Problem."""
+    """Write a backup's db file to `path`; a partial file is removed. Raises Problem."""
     require_space(os.path.dirname(path), backup.manifest.file.size)
     try:
         with os_errors_as("system", path=path), open(path, "wb") as file:
-            archive.read(backup, identities, file, progress, reuses_test=reuses_test)
+            archive.read(backup, identities, file, progress)
     except BaseException:
         Path(path).unlink(missing_ok=True)
         raise
