@@ -7,7 +7,7 @@ from typing import Final
 
 from balsad.balsadm.commands import FIRST, GROUPS
 from balsad.balsadm.commands.declaration import Subcommand
-from balsad.balsadm.commands.flags import common_flags
+from balsad.balsadm.commands.flags import RepeatedFlag, common_flags
 from balsad.balsadm.output.columns import terminal_width, width, wrap
 from balsad.balsadm.texts import Texts
 from balsad.ctl.command import Command
@@ -161,7 +161,7 @@ def value_name(flag: Flag, command: Command) -> str:
     if flag.kind not in (STRING, STRINGS):
         return "DURATION" if flag.kind == DURATION else "N"
     name = _VALUE_NAMES.get(f"{command.name}.{flag.name}") or _VALUE_NAMES.get(flag.name, "VALUE")
-    return f"{name},..." if flag.kind == STRINGS else name
+    return f"{name},..." if flag.kind == STRINGS and not isinstance(flag, RepeatedFlag) else name
 
 
 def _command_rows(command: Command, texts: Texts) -> list[Row]:

@@ -22,7 +22,7 @@ def lists(*names: str) -> list[Flag]:
     return [Flag(STRINGS, name, [], "") for name in names]
 
 
-class _RepeatedFlag(Flag):
+class RepeatedFlag(Flag):
     """A list flag whose values may contain commas."""
 
     def set(self, text: str) -> None:
@@ -30,7 +30,7 @@ class _RepeatedFlag(Flag):
 
 
 def repeated(*names: str) -> list[Flag]:
-    return [_RepeatedFlag(STRINGS, name, [], "") for name in names]
+    return [RepeatedFlag(STRINGS, name, [], "") for name in names]
 
 
 class _PointFlag(Flag):

@@ -212,3 +212,12 @@ def test_every_flag_has_a_description_and_a_specific_value_name() -> None:
             name, description = flag_row(flag, command, Texts("en"))
             assert description, (command.path, name)
             assert name.split()[-1] not in ("VALUE", "VALUE,..."), (command.path, name)
+
+
+def test_the_help_shows_a_comma_only_if_it_separates_values() -> None:
+    for command in commands(make_root()):
+        for flag in own_flags(command):
+            name, _ = flag_row(flag, command, Texts("en"))
+            if name.endswith(",..."):
+                flag.set("a,b")
+                assert flag.value[-2:] == ["a", "b"], (command.path, name)

@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.certs install": "Install certificates that an external CA has issued",
     "example.certs install": "balsadm certs install ./signed",
     "flag.certs renew.ca": "Also extend the CA with its existing key; restarts members that cannot reload it",
-    "flag.certs renew.ca-key": "The CA key as PATH or HOST:/PATH, if it is not beside the CA certificate",
+    "flag.certs renew.ca-key": "The CA key as PATH or HOST:/PATH, if it is not beside the CA certificate (repeatable)",
     "flag.certs renew.ca-days": "Validity of the CA in days, if not its previous lifetime (at least 3650)",
     "flag.certs renew.days": "Validity in days, if not each certificate's previous lifetime (at least 365)",
     "flag.certs renew.within": "Renew only certificates that expire within this duration (for example, 30d)",

@@ -15,7 +15,7 @@ TEXTS: Final[dict[str, str]] = {
     "example.member move": "balsadm member move etcd02 --to 10.0.0.42",
     "help.cluster create": "Create a CA and a TLS cluster on systemd hosts",
     "example.cluster create": "balsadm cluster create prod --hosts 10.0.0.31,10.0.0.32,10.0.0.33 --release etcd-v3.5.37-linux-amd64.tar.gz",
-    "flag.ca-key": "The CA's private key, as PATH or HOST:/PATH, if a certificate must be issued and the key is not beside the CA file",
+    "flag.ca-key": "The CA's private key, as PATH or HOST:/PATH, if a certificate must be issued and the key is not beside the CA file (repeatable)",
     "flag.member add.host": "The new host, as [USER@]HOST for ssh",
     "flag.member add.address": "The address that the member advertises, if it differs from --host",
     "flag.member add.timeout": "How long the learner may take to catch up before it is removed again",

@@ -12,7 +12,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.certs install": "安装外部 CA 签发的证书",
     "example.certs install": "balsadm certs install ./signed",
     "flag.certs renew.ca": "同时使用现有私钥延长 CA 有效期；无法重新加载 CA 的成员会被重启",
-    "flag.certs renew.ca-key": "CA 私钥的位置（PATH 或 HOST:/PATH），私钥不在 CA 证书旁时使用",
+    "flag.certs renew.ca-key": "CA 私钥的位置（PATH 或 HOST:/PATH），私钥不在 CA 证书旁时使用（可重复）",
     "flag.certs renew.ca-days": "CA 的有效天数；不指定则沿用原有效期（至少 3650 天）",
     "flag.certs renew.days": "证书的有效天数；不指定则沿用各证书的原有效期（至少 365 天）",
     "flag.certs renew.within": "只续期在此时间内过期的证书（例如 30d）",

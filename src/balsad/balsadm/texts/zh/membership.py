@@ -15,7 +15,7 @@ TEXTS: Final[dict[str, str]] = {
     "example.member move": "balsadm member move etcd02 --to 10.0.0.42",
     "help.cluster create": "在 systemd 主机上创建 CA 和 TLS 集群",
     "example.cluster create": "balsadm cluster create prod --hosts 10.0.0.31,10.0.0.32,10.0.0.33 --release etcd-v3.5.37-linux-amd64.tar.gz",
-    "flag.ca-key": "CA 私钥（PATH 或 HOST:/PATH）；需要签发证书且私钥不在 CA 文件旁时使用",
+    "flag.ca-key": "CA 私钥（PATH 或 HOST:/PATH）；需要签发证书且私钥不在 CA 文件旁时使用（可重复）",
     "flag.member add.host": "新主机，ssh 格式 [USER@]HOST",
     "flag.member add.address": "成员对外通告的地址（与 --host 不同时指定）",
     "flag.member add.timeout": "learner 追上进度的最长时间，超时后将其移除",
