@@ -278,7 +278,8 @@ def test_deleting_damaged_files_ends_their_findings_but_another_loss_is_reported
     second = site.back_up(site.first)
     *_, intact, last = sorted(site.first.glob(SEGMENT))
     damaged = [flip(site.first, PART), flip(second, "manifest.json"), flip(last.parent, last.name)]
-    assert run("backup", "verify", "--all").code == 1
+    failed = run("backup", "verify", "--all")
+    assert (failed.code, finding_ids(failed)[-1]) == (1, "backup-damaged")
     for path in damaged:
         path.unlink()
     site.back_up(site.first)

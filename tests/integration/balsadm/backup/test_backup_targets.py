@@ -147,6 +147,15 @@ def test_an_unreachable_or_unknown_host_gives_a_one_line_error(tmp_path: Path) -
     assert (refused.value.id, refused.value.facts["reason"]) == ("target", "connection refused")
 
 
+@pytest.mark.parametrize("setting", ["ssh-key", "known-hosts"])
+def test_a_missing_ssh_file_is_named_in_the_error(setting: str, tmp_path: Path) -> None:
+    missing = str(tmp_path / "missing")
+    with PLACES["sftp"](tmp_path) as (url, settings), pytest.raises(Problem) as failure:
+        open_target(url, {**settings, setting: missing}, {}).check()
+
+    assert missing in failure.value.facts["reason"]
+
+
 @pytest.mark.parametrize(("kind", "scheme"), [("s3", "s3"), ("azure", "az")])
 def test_a_missing_bucket_is_named_in_the_error(kind: str, scheme: str, tmp_path: Path) -> None:
     with PLACES[kind](tmp_path) as (_, settings):

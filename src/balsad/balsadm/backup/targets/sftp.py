@@ -252,4 +252,6 @@ class SftpTarget(MountedTarget):
             return Problem("no-folder", path=self.url)
         if isinstance(error, ssh.SFTPNoSpaceOnFilesystem | ssh.SFTPQuotaExceeded):
             return Problem("target-full", url=self.url, reason=message)
+        if isinstance(error, OSError) and error.filename:  # `ssh-key` or `known-hosts`, on this machine
+            message = f"{error.filename}: {message}"
         return Problem("target", url=self.url, reason=message)

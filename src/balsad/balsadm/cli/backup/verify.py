@@ -12,7 +12,7 @@ from functools import partial
 from balsad.balsadm.backup.catalog.archive import EVERYTHING, Archive, Backup
 from balsad.balsadm.backup.catalog.model import ClusterHistory
 from balsad.balsadm.backup.configuration.selection import find_backup, load_history, require_response
-from balsad.balsadm.backup.protection.health import assess
+from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
 from balsad.balsadm.backup.verification.verify import drill_backup
 from balsad.balsadm.base.problem import USAGE, Problem
@@ -130,4 +130,6 @@ def _verify_all(context: Context) -> None:
     if refusal is not None and not unread and not isinstance(refusal, EmptiedClusterError):
         output.find_errors([(refusal.id, refusal.facts)])
     print_timelines(context, [health], shows_all=True)
+    if failures:
+        output.report(*damage_findings(history))
     output.result["changes"] = len(segments) - len(unread)  # `list` has the ranges under this name.
