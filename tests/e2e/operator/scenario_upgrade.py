@@ -91,6 +91,7 @@ def up_and_down(cluster: TlsCluster) -> None:
         held = upgrade(cluster, "--to", release_dir("3.6"))["result"]["held"]
         assert_state(cluster, HELD, "3.5")
         assert cluster.balsadm("upgrade")["result"]["held"] == held != ""
+        assert "version-mixed" in ids(cluster.balsadm("doctor", "version-mixed")), "a notice, with exit code 0"
         upgrade(cluster, "--finalize")
         assert_state(cluster, NEW, "3.6")
         assert upgrade(cluster, "--rollback")["result"]["downgraded_to"] == "3.5"

@@ -8,10 +8,11 @@ backup settings with which they are read.
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.problem import ignored
+from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.doctor import gather
 from balsad.balsadm.doctor.backups import with_backups
 from balsad.balsadm.doctor.checks import (
@@ -59,11 +60,23 @@ def collect(
                 facts = gather.with_skipped_hashes(facts, texts("doctor.too-large"))
             else:
                 facts = gather.with_hashes(facts, client, session.loop)
+    if len({member.minor_version for member in facts.responding}) > 1:
+        facts = _with_held_member(facts, connection.title)
     is_cluster_known = bool(facts.members) or connection.cluster is not None
     if BACKUPS in wanted and is_cluster_known:
         facts = with_backups(sources, facts)
     if MACHINE in wanted:  # after the backups, because it checks the disk of their target
         facts = _with_machine(facts, root)
+    return facts
+
+
+def _with_held_member(facts: Facts, cluster: str) -> Facts:
+    """Add the member that an upgrade holds back. Without a readable journal, mixed versions remain a warning."""
+    from balsad.balsadm.operations.upgrade.records import held_switch, read_records
+
+    with suppress(Problem, OSError):
+        if held := held_switch(read_records(cluster), {member.name: member.version for member in facts.responding}):
+            return replace(facts, held_member=held.name)
     return facts
 
 

@@ -223,7 +223,7 @@ CHECKS: Final[dict[str, Check]] = {
         severity=WARNING,
         alerting=Alerting.EXPECTED_OF_RESTART | Alerting.EXPECTED_OF_REPLACEMENT,
     ),
-    "version-mixed": Check(members.version_mixed, severity=WARNING, alerting=Alerting.EXPECTED_OF_OPERATION),
+    "version-mixed": Check(members.version_mixed, alerting=Alerting.EXPECTED_OF_OPERATION | Alerting.ALSO_AS_INFO),
     "url-scheme": Check(urls.url_scheme, (MACHINE,), severity=WARNING),
     "peer-url": Check(urls.peer_url, (PEER_PORTS,), severity=WARNING),
     "client-url-shared": Check(urls.client_url_shared, severity=WARNING, in_status=True),

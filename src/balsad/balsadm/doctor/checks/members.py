@@ -168,7 +168,11 @@ def version_mixed(facts: Facts) -> Iterator[Finding]:
     # An upgrade cannot skip a series, so the oldest member may need another one first.
     next_series = series_name(intermediate_series(oldest, newest, newest)) if oldest else ""
     for member in facts.responding:
-        if member.minor_version != newest:
+        if facts.held_member and member.name == facts.held_member:
+            fields = {"found": member.version, "wanted": series_name(newest), "state": "held"}
+            remedy = "balsadm upgrade --finalize"
+            yield Finding(id="version-mixed", about=member.name, severity="info", remedy=remedy, facts=fields)
+        elif member.minor_version != newest:
             fields, remedy = {"found": member.version, "wanted": series_name(newest)}, member.start
             if next_series:
                 fields |= {"state": "skips", "following": next_series}

@@ -17,7 +17,7 @@ from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
 from balsad.balsadm.operations.upgrade.cluster_version import downgrade_target
 from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
-from balsad.balsadm.operations.upgrade.records import read_records, upgrades_in_effect
+from balsad.balsadm.operations.upgrade.records import held_switch, read_records
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_obstacles
 from balsad.balsadm.output.printer import Output
@@ -96,13 +96,7 @@ def plan_finalize(
 
 def pending_switch(session: ClusterSession, members: Sequence[SurveyedMember]) -> Switch | None:
     """The switch that an upgrade has held back, if all other members run the new series."""
-    upgrades = upgrades_in_effect(read_records(session.connection.title))
-    for record in reversed([record for upgrade in upgrades for record in upgrade]):
-        held, series = record.plan.held, record.plan.release.series
-        if held is not None and record.has_succeeded:
-            behind = [member.name for member in members if series_of(member.version) != series]
-            return held if behind == [held.name] else None
-    return None
+    return held_switch(read_records(session.connection.title), {member.name: member.version for member in members})
 
 
 def downgrade_needed(members: Sequence[SurveyedMember], series: tuple[int, ...]) -> str:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
 from balsad.balsadm.base.problem import REFUSED, Problem, ignored
 from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.operations.engine.steps import plan_of
-from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, UpgradePlan
+from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, Switch, UpgradePlan
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +59,17 @@ def upgrades_in_effect(records: list[Record]) -> list[list[Record]]:
         else:
             upgrades.append([record])
     return upgrades
+
+
+def held_switch(records: list[Record], versions: Mapping[str, str]) -> Switch | None:
+    """The switch that waits for `--finalize`, given the version of each member by name."""
+    upgrades = upgrades_in_effect(records)
+    for record in reversed([record for upgrade in upgrades for record in upgrade]):
+        held, series = record.plan.held, record.plan.release.series
+        if held is not None and record.has_succeeded:
+            behind = [name for name, version in versions.items() if series_of(version) != series]
+            return held if behind == [held.name] else None
+    return None
 
 
 def upgraded_to(cluster: str, member: str) -> str:

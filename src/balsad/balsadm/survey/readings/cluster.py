@@ -294,6 +294,8 @@ class Facts:
     ca_file: tuple[str, str] | None = None
     """The path of --cacert, and the PEM text of its relevant CAs."""
     has_expired_ca: bool = False
+    held_member: str = ""
+    """The member that an upgrade from this machine keeps on the old series until it is finalized."""
     backups: tuple[BackupFacts, ...] | None = None
     """None if the backups were not listed; empty if there are none."""
     backup_target: str = ""

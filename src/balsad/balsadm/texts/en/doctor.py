@@ -112,6 +112,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.client-url-shared": "{members} advertise the same client URL, {about}, so clients and balsadm cannot address them separately. Restart them one at a time, each with its own address:",
     "finding.clock-differs": "The clocks of {about} and {other} differ by at least {seconds} s. On the host whose clock is wrong, run:",
     "finding.version-mixed": "{about} runs {found}, while other members run {wanted}. If an upgrade is in progress, finalize it or roll it back with `balsadm upgrade`. Otherwise install {wanted} on its host and restart it.",
+    "finding.version-mixed.held": "The upgrade to {wanted} is not final: {about} still runs {found}. When you have tested your applications, complete it:",
     "finding.version-mixed.skips": "{about} runs {found}, while other members run {wanted}. An upgrade cannot skip a release series, so all members must run {following} first. Check that step:",
     "finding.space-forecast": "The database of {about} uses {share} % of its quota. Days until it is full, estimated from its backups: {days}.",
     "finding.space-forecast.nearly-full": "The database of {about} uses {share} % of its quota. At 100 % the cluster rejects writes.",

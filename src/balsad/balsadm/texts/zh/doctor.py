@@ -112,6 +112,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.client-url-shared": "{members} 通告了同一个客户端 URL {about}，客户端和 balsadm 无法分别访问它们。请逐个重启这些成员，并为每个成员设置各自的地址：",
     "finding.clock-differs": "{about} 与 {other} 的时钟至少相差 {seconds} 秒。请在时间不准的主机上运行：",
     "finding.version-mixed": "{about} 运行的是 {found}，其他成员是 {wanted}。如果正在升级，请用 `balsadm upgrade` 完成或回滚；否则请在其主机上安装 {wanted} 并重启。",
+    "finding.version-mixed.held": "到 {wanted} 的升级尚未最终完成：{about} 仍运行 {found}。测试完应用后，请完成升级：",
     "finding.version-mixed.skips": "{about} 运行的是 {found}，其他成员是 {wanted}。升级不能跳过发行系列，因此所有成员必须先运行 {following}。请检查这一步：",
     "finding.space-forecast": "{about} 的数据库已占配额的 {share} %。根据备份估算的剩余天数：{days}。",
     "finding.space-forecast.nearly-full": "{about} 的数据库已占配额的 {share} %。达到 100 % 时集群将拒绝写入。",
