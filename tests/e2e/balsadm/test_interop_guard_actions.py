@@ -111,6 +111,8 @@ def test_a_member_that_needs_only_a_start_is_left_alone(tmp_path: Path, monkeypa
         guards.wait(lambda: "The guard does not replace m2" in guards.told(), "the alert")
         assert guards.journal() == []
         assert "balsadm -C prod recover\n" in guards.told()
+        assert balsadm("recover", "--yes").code == 0
+        guards.assert_quiet()
 
 
 @pytest.mark.slow
