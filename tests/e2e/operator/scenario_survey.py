@@ -371,7 +371,7 @@ def job_finished_after_a_migration(stage):
     assert "copy.unproven" in stage.messages
     stage.recover(f"--from m1:{MEMBER}.old --dry-run", steps=[f"restore m1:{MEMBER}.old"])
     stage.recover("--from m1", steps=[""])
-    assert stage.run("recover")["result"]["possible_losses"] == []
+    assert "possible_losses" not in stage.run("recover")["result"]
 
 
 @scene()
