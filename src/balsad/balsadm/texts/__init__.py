@@ -14,7 +14,6 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final, Protocol
 
-from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.shell import etcdctl_command
 from balsad.balsadm.texts.grammar import Grammar
 
@@ -94,11 +93,6 @@ class Texts:
         general = f"{kind}.{fields['id']}"
         specific = f"{general}.{fields.get('variant')}"
         return specific if specific in self else general
-
-    def symptom(self, finding_id: str, about: str, facts: Mapping[str, object]) -> str:
-        """A finding as it is listed below its cause, which alone states the situation and the advice."""
-        own = {name: value for name, value in facts.items() if name != "situation"}
-        return without_advice(self.finding(finding_id, about, own))
 
     def otherwise(self, facts: Mapping[str, Any], command: str) -> str:
         """The line with a finding's second command. A situation says when that one applies."""

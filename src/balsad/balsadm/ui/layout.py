@@ -6,7 +6,9 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding as Fault
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.output.faults import fault_sentences
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
 from balsad.balsadm.ui.visit import SOON_S, Checked, Finding, Opened, Page, Visit
@@ -119,6 +121,11 @@ def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
 
 def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Markup:
     severity = one["severity"] if one["severity"] in ("error", "warning", "info") else "warning"
+    own_symptoms = [
+        Fault(id=symptom["id"], about=symptom["about"], facts=symptom["facts"], remedy="")
+        for symptom in symptoms
+        if symptom["cause"] == {"id": one["id"], "about": one["about"]}
+    ]
     return tag(
         "li",
         tag("span", texts(f"ui.severity.{severity}"), class_="severity"),
@@ -127,15 +134,7 @@ def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Mar
         tag("p", sentence(texts.otherwise(one["facts"], f"`{one['otherwise']}`")), class_="otherwise")
         if one.get("otherwise")
         else None,
-        [
-            tag(
-                "p",
-                sentence(texts.symptom(symptom["id"], symptom["about"], symptom["facts"])),
-                class_="otherwise",
-            )
-            for symptom in symptoms
-            if symptom["cause"] == {"id": one["id"], "about": one["about"]}
-        ],
+        [tag("p", sentence(text), class_="otherwise") for text in fault_sentences(texts, own_symptoms)],
         class_=f"finding {severity}",
     )
 

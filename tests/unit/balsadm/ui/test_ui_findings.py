@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import asdict
 from types import SimpleNamespace
 
+from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.findings import page
 from balsad.balsadm.ui.layout import finding
 from balsad.balsadm.ui.visit import Checked
+from tests.kit.balsadm.scenes import site
 
 
 class DataSource:
@@ -28,3 +31,10 @@ def test_symptoms_do_not_repeat_the_situation_of_their_cause() -> None:
     symptom = {**cause, "about": "m2", "cause": {"id": "pod-not-member", "about": "m1"}}
 
     assert str(finding(Texts("en"), cause, [symptom])).count("m2, m3") == 1
+
+
+def test_members_with_the_same_symptom_share_a_sentence() -> None:
+    (cause,) = diagnose(site("up", "empty", "empty"), ("no-leader", "member-down"))
+    symptoms = [{**asdict(symptom), "cause": {"id": cause.id, "about": cause.about}} for symptom in cause.symptoms]
+
+    assert "m2 and m3 are stopped." in str(finding(Texts("en"), asdict(cause), symptoms))
