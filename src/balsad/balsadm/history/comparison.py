@@ -110,6 +110,10 @@ class KeySet:
     leases: frozenset[int] | None = None
     past: Past | None = field(default=None, compare=False, repr=False)
 
+    def digest(self) -> int:
+        """Equal for sets with the same revision, keys, versions and values. It is valid only in this process."""
+        return hash((self.revision, sum(hash(key + entry) for key, entry in self.entries.items())))
+
     def entry(self, key: bytes) -> Entry | None:
         packed = self.entries.get(key)
         return None if packed is None else _unpack(packed)

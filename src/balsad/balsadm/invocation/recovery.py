@@ -34,6 +34,7 @@ from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
@@ -43,6 +44,7 @@ from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, R
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
+from balsad.balsadm.texts import Note
 
 _CHECKS: Final = (*(id for id, check in CHECKS.items() if check.is_advised), "cert-expiry", "ca-expiry", "cert-names")
 _ALSO_REPORTED: Final = ("data-lost", "port-taken", "scaled-down", "pod-not-member", "member-hidden")
@@ -262,7 +264,7 @@ class Recovery:
             except Problem as problem:
                 if not self._may_plan_again(problem, action):
                     raise
-                self.output.say("recover.plan-outdated")
+                self.output.show(Report(situation=[Note("recover.plan-outdated", {})]))
                 self.outdated.add(action)
                 self.attempted.discard(action)
                 return
@@ -321,12 +323,16 @@ class Recovery:
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
-        self._await_started({host.name: ProcessWatch(host) for host in hosts})
+        started = self._await_started({host.name: ProcessWatch(host) for host in hosts})
         with self.output.findings_as("result"):
-            self.output.report(*disabled_at_boot(hosts))
+            self.output.report(*disabled_at_boot([host for host in hosts if host.name in started]))
 
-    def _await_started(self, watches: Mapping[str, ProcessWatch]) -> None:
-        """Until they serve, one has exited, or all are up and have had the time for an election."""
+    def _await_started(self, watches: Mapping[str, ProcessWatch]) -> set[str]:
+        """Until they serve, one has exited, or all are up and have had the time for an election.
+
+        Returns the members whose start has succeeded. After a failure, those are only the ones that serve.
+        """
+        serving: set[str] = set()
         self.output.status("recover.awaits-start", members=", ".join(watches), seconds=round(TIMING.wait_s))
         began = time.monotonic()
         while (elapsed_s := time.monotonic() - began) < TIMING.wait_s:
@@ -340,11 +346,13 @@ class Recovery:
             exited = [item for item in waiting if _start_has_failed(item, watches[item.name])]
             has_exited = bool(exited) and elapsed_s >= TIMING.quiet_s
             are_up = all(item.health.is_running or item.health is Health.TLS_REJECTED for item in waiting)
+            serving = watches.keys() - {item.name for item in waiting}
             if not waiting or has_exited or (are_up and elapsed_s >= TIMING.settle_s):
-                return
+                return serving if exited else set(watches)
             if any(item.health is Health.HEALTHY for item in survey.facts.members):
                 with suppress(Problem):  # commits an entry; see `ClusterClient.await_member`
                     self.session.call(alarms(self.session.client))
+        return serving
 
 
 def _start_has_failed(member: MemberFacts, watch: ProcessWatch) -> bool:

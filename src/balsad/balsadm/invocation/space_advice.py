@@ -28,8 +28,9 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.output.report import NextStep, Report, Table
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
+from balsad.balsadm.texts import Note
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9
@@ -71,8 +72,8 @@ def report_contents(
         for share in found[:_SHARES_SHOWN]
     ]
     if shows_table:
-        output.table(("prefix", "bytes", "revisions", "keys"), rows, header=True)
-        output.say("space.left", total=humanize_bytes(total), left=humanize_bytes(left))
+        sizes = Note("space.left", {"total": humanize_bytes(total), "left": humanize_bytes(left)})
+        output.show(Report(situation=[Table(rows, ("prefix", "bytes", "revisions", "keys")), sizes]))
     is_history = 2 * left < total
     tree = descend(
         {key: size for share in found for key, size in (share.written if is_history else share.latest).items()}
@@ -84,7 +85,7 @@ def report_contents(
     # After a compaction by hand, the history that filled the file is gone, and its pages are free.
     was_history = not is_history and 2 * total < os.path.getsize(path) - _EMPTY_FILE_BYTES
     if is_history or was_history:
-        output.say("space.history" if is_history else "space.free-pages")
+        output.show(Report(situation=[Note("space.history" if is_history else "space.free-pages", {})]))
         if tree and tree.kubernetes_root:
             output.show(Report(next_steps=[NextStep.of("space.history.kubernetes", "", can_wait=True)]))
         else:

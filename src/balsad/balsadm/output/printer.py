@@ -114,7 +114,7 @@ class Output:
         for step in (*report.next_steps, *report.later_steps):
             can_wait = step in report.later_steps or (isinstance(step, NextStep) and step.can_wait)
             if (typed := self.as_typed(step)) not in (*page.next_steps, *page.later_steps):
-                (page.later_steps if can_wait else page.next_steps).append(typed)
+                _add_step(page.later_steps if can_wait else page.next_steps, typed)
 
     def show_plan(self, steps: Sequence[str]) -> None:
         """Print the plan with these steps, and then what it costs."""
@@ -140,6 +140,11 @@ class Output:
         heading = [Note("next.later", {})] if page.later_steps and page.part == "next" else []
         self._print_part("later", [*heading, *page.later_steps])
         page.next_steps, page.later_steps = [], []
+
+    def show_choices(self, choices: Sequence[NextStep]) -> None:
+        """Print the commands above a terminal's question. Without an answer, they are the first next steps."""
+        self.show_plan(())
+        self._print_part("next", map(self.as_typed, choices))
 
     def withdraw(self, command: str) -> None:
         """Drop the next steps with a command that this run now carries out itself."""
@@ -427,7 +432,8 @@ class Output:
 
     def _explain(self, problem: Problem) -> str:
         """Print the message of an operation's problem. Returns the command with which it ends, if any."""
-        text_id = f"problem.{problem.id}"
+        without_next = f"stopped-by.{problem.id}"  # for a message whose advice would compete with the next steps
+        text_id = without_next if without_next in self.text else f"problem.{problem.id}"
         text = self.text(text_id, **problem.facts)
         final = next((command for command in commands_in(text_id, problem.facts) if text.endswith(command)), "")
         if not final:
@@ -501,6 +507,14 @@ class RecordingOutput(Output):
 
     def note(self, text_id: str, /, **facts: object) -> None:
         self.notes.append(Note(text_id, facts))
+
+
+def _add_step(steps: list[NextStep | Finding], new: NextStep | Finding) -> None:
+    for position, step in enumerate(steps):
+        if isinstance(step, NextStep) and (common := step.covering(new)):
+            steps[position] = common
+            return
+    steps.append(new)
 
 
 def _plain(value: object) -> object:

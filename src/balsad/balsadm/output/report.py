@@ -10,7 +10,7 @@ Report(
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 from balsad.balsadm.base.finding import Finding
@@ -49,10 +49,23 @@ class NextStep:
     command: str = ""
     can_wait: bool = False
     """Whether it follows the other steps of the run, as a merge follows the repairs."""
+    data_digest: int | None = None
+    """Of the data of the `member` that `condition` names. Members with identical data need only one of their steps."""
 
     @classmethod
     def of(cls, text_id: str, command: str, /, *, can_wait: bool = False, **facts: object) -> NextStep:
         return cls(Note(text_id, facts), command, can_wait)
+
+    def covering(self, other: NextStep | Finding) -> NextStep | None:
+        """This step for the members of both; None unless their data is known to be identical."""
+        if self.data_digest is None or not isinstance(other, NextStep) or other.data_digest != self.data_digest:
+            return None
+        assert self.condition is not None and other.condition is not None, "they name the members"
+        facts = {
+            **self.condition.facts,
+            "member": f"{self.condition.facts['member']}, {other.condition.facts['member']}",
+        }
+        return replace(self, condition=Note(self.condition.text_id, facts))
 
 
 @dataclass(frozen=True, slots=True)

@@ -54,7 +54,7 @@ def test_the_line_with_the_cause_is_selected(lines, running, message_id, is_fata
 
     assert (bool(found.log_line), found.message_id, found.is_fatal) == (True, message_id, is_fatal)
     for texts in map(Texts, LANGUAGES):
-        lines = Renderer(texts).lines(describe_diagnoses(texts, [found], has_way_out=False))
+        lines = Renderer(texts).lines(describe_diagnoses([found], has_way_out=False))
         assert any(without_time(found.log_line) in line for line in lines)
 
 

@@ -70,7 +70,7 @@ def test_a_cause_is_explained_once_and_without_a_second_repair(has_way_out, coun
     output, lines, _ = recording()
     diagnoses = [MemberDiagnosis(member=name, host="host", message_id="log-broken") for name in ("m1", "m2")]
 
-    output.show(Report(situation=describe_diagnoses(output.text, diagnoses, has_way_out=has_way_out)))
+    output.show(Report(situation=describe_diagnoses(diagnoses, has_way_out=has_way_out)))
 
     assert len(lines) == count
 

@@ -7,7 +7,7 @@ import pytest
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, ConsentMissing, Problem
 from balsad.balsadm.cli.diagnosis.copy_report import note_copies
-from balsad.balsadm.cli.diagnosis.doctor import doctor_report
+from balsad.balsadm.cli.diagnosis.doctor import doctor_report, needs_repair
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
@@ -197,7 +197,9 @@ def test_split_with_two_repairs(screen):
     for name, states in (("m2", ["up"]), ("m3", ["up", "up"])):
         facts = with_copies(replace(former(name, data.ours, data.theirs), is_running=False), states=states)
         run.plan(facts, scenes.lost_with((name,), data.ours, data.theirs), scenes.member_steps(name, rejoins=True))
-        merge = ways_back(f"10.0.0.{name[1]}:{ASIDE}", None, Note("key-loss.merge", {"member": name}))
+        merge = ways_back(
+            f"10.0.0.{name[1]}:{ASIDE}", None, Note("key-loss.merge", {"member": name}), data.theirs.keys().digest()
+        )
         run.screen.show(Report(result=scenes.member_done(name), next_steps=merge))
     run.conclude().check(2 * ONE_SCREEN)
 
@@ -211,4 +213,25 @@ def test_doctor(screen, scene):
         findings.append(
             Finding(id="not-enabled", about="m1", remedy="systemctl enable etcd", facts={"host": "10.0.0.1"})
         )
-    shown.show(doctor_report(shown.texts, headline(facts, "prod"), facts, findings, situation)).check()
+    state, only_repair = headline(facts, "prod"), needs_repair(findings)
+    shown.show(doctor_report(shown.texts, state, facts, findings, situation, only_repair=only_repair)).check()
+
+
+@pytest.mark.parametrize("digests", [(1, 2), (1, None), (None, None)])
+def test_each_merge_is_advised_unless_the_data_is_identical(screen, digests):
+    shown = screen("balsadm recover")
+    for name, digest in zip(("m2", "m3"), digests, strict=True):
+        shown.show(Report(next_steps=ways_back(f"/{name}", None, Note("key-loss.merge", {"member": name}), digest)))
+    shown.output.finish()
+
+    assert shown.lines[1::2] == ["    balsadm restore /m2 --merge", "    balsadm restore /m3 --merge"]
+
+
+@pytest.mark.parametrize("flag", ["", " --lang=zh"], ids=["en", "zh"])
+def test_unanswered_question_after_a_repair(screen, flag):
+    run = Run(screen(f"balsadm recover{flag}"))
+    shown = run.screen.show(Report(next_steps=ways_back(ASIDE, None, Note("key-loss.merge", {"member": "m1"}))))
+    situation = run.survey(set_back(scenes.shop()))
+    shown.output.show_choices(run.report.choices(situation))
+    shown.output.note("question.history.merge", **situation.fields)
+    shown.check()

@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.comparison import KeySet, compare, pack_entry
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.survey.judgement import Judgement
@@ -194,8 +194,16 @@ def test_a_member_that_runs_beside_a_majority_without_serving_is_compared(monkey
     monkeypatch.setattr(displaced_keys, "read_applied_keys", lambda *_: theirs.keys())
     cluster, hosts = Mock(serving=lambda urls: []), [MemberHost(name="m1")]
 
-    (loss,), _ = displaced_keys.compare_displaced(
+    (loss,), _, digests = displaced_keys.compare_displaced(
         cluster, Mock(), CLUSTER, lambda _: ours.keys(), hosts, [MEMBER], [MEMBER]
     )
 
     assert (loss.judgement, loss.own.count) == (Judgement.PROVEN, 30)
+    assert tuple(digests) == loss.write_marks
+
+
+def test_a_digest_tells_apart_data_that_differs_only_in_a_value():
+    def digest(value):
+        return KeySet(revision=2, entries={b"/a": pack_entry(2, 2, 1, 0, value)}).digest()
+
+    assert digest(b"x") == digest(b"x") != digest(b"y")

@@ -6,12 +6,14 @@ test_cli_conventions.py checks.
 """
 
 import ast
+import re
 import string
 from pathlib import Path
 
 import pytest
 
 from balsad import balsadm
+from balsad.balsadm.survey.logs.member_log import ADVISES_REPAIR
 from balsad.balsadm.texts.en import TEXTS
 
 PREFIXES = {
@@ -106,6 +108,14 @@ def test_every_named_message_exists_and_receives_its_fields():
 
     assert [f"{place}: {fault}" for place, fault in checked if fault] == []
     assert len(checked) > 1000
+
+
+def test_the_advice_that_names_a_repair_is_declared():
+    advice = {id.removeprefix("do."): text for id, text in TEXTS.items() if id.startswith("do.")}
+
+    assert {
+        id for id, text in advice.items() if re.search(r"balsadm (recover|restore|member)\b", text)
+    } == ADVISES_REPAIR
 
 
 @pytest.mark.parametrize(

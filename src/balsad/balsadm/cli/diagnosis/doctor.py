@@ -19,7 +19,7 @@ from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Headline, Indented, NextStep, Report
+from balsad.balsadm.output.report import Faults, Headline, Indented, NextStep, Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
@@ -53,8 +53,9 @@ def run(context: Context) -> None:
     output.record(*report.findings)
     output.result["diagnoses"] = [asdict(diagnosis) for diagnosis in report.facts.diagnoses]
     state = state_headline(connection.label, report.facts, report.members)
-    output.show(doctor_report(context.text, state, report.facts, report.findings, situation))
-    say_unread(output, report.facts, report.facts.unread)
+    only_repair = not (ids or output.shows_details) and needs_repair(report.findings)
+    output.show(doctor_report(context.text, state, report.facts, report.findings, situation, only_repair=only_repair))
+    say_unread(output, report.facts, report.facts.unread, only_repair=only_repair)
     if report.facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 
@@ -71,10 +72,23 @@ def run(context: Context) -> None:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
 
 
+def needs_repair(findings: Sequence[Finding]) -> bool:
+    return any(finding.severity == "error" and "situation" in finding.facts and finding.remedy for finding in findings)
+
+
 def doctor_report(
-    texts: Texts, state: Headline, facts: Facts, findings: Sequence[Finding], situation: Situation
+    texts: Texts,
+    state: Headline,
+    facts: Facts,
+    findings: Sequence[Finding],
+    situation: Situation,
+    *,
+    only_repair: bool = False,
 ) -> Report:
-    """The findings, below the verdict if one of them is an error."""
+    """The findings, below the verdict if one of them is an error.
+
+    `only_repair` leaves out the remedies of the warnings, so that the output ends with the repair.
+    """
     found = findings_report(texts, findings, situation.copies)
     lines = list(found.situation)
     if situation.copies and facts.are_copies_read:
@@ -87,15 +101,20 @@ def doctor_report(
         lines.insert(0, fault_headline(texts, state, situation.id))
     diagnoses = [own for own in facts.diagnoses if own.log_line or own.error or not own.running]
     steps = [*objects, *found.next_steps]
-    for item in describe_diagnoses(texts, diagnoses, has_way_out=has_way_out, known=quoted_lines(findings)):
+    for item in describe_diagnoses(diagnoses, has_way_out=has_way_out, known=quoted_lines(findings)):
         if isinstance(item, Indented) and isinstance(item.item, NextStep):  # the way out comes before a log's advice
             steps.append(item.item)
         else:
             lines.append(item)
-    return Report(situation=lines, next_steps=steps, later_steps=[*found.later_steps, *redundancy_steps(facts)])
+    later = found.later_steps
+    if only_repair and (warnings := [step for step in later if isinstance(step, Finding)]):
+        parts = [part for warning in warnings for part in (warning, *warning.symptoms)]
+        lines += [Note("doctor.can-wait", {}), Indented(Faults(parts))]
+        later = [step for step in later if not isinstance(step, Finding)]
+    return Report(situation=lines, next_steps=steps, later_steps=[*later, *redundancy_steps(facts)])
 
 
-def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
+def say_unread(output: Output, facts: Facts, unread: Sequence[Unread], *, only_repair: bool = False) -> None:
     """Say what was not checked, in one line for each source and reason."""
     subjects: dict[tuple[str, str], list[str]] = {}
     unread_hosts = {item.about for item in unread if item.source == HOSTS}
@@ -112,6 +131,8 @@ def say_unread(output: Output, facts: Facts, unread: Sequence[Unread]) -> None:
         fields = {"source": output.text(f"source.{source}"), "about": about, "reason": reason}
         if source == "copies":
             output.note("copy.skipped", name=about, reason=reason)
+        elif (source, reason) in optional and only_repair:
+            output.show(Report(situation=[Note("doctor.unread-brief", fields)]))
         elif (source, reason) in optional and output.format != "json":
             output.show(Report(later_steps=[NextStep(Note("doctor.unread", fields))]))
         else:

@@ -26,7 +26,7 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
-from balsad.balsadm.output.report import Faults, Headline, NextStep, Report
+from balsad.balsadm.output.report import Faults, Headline, Report
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -101,13 +101,13 @@ class _Terminal:
         )
 
     def agrees(self, situation: Situation) -> bool:
-        self._offer(self._report.choices(situation)[:1])
+        self.output.show_choices(self._report.choices(situation)[:1])
         return self._is_yes("question.agree")
 
     def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers:
         names = situation.members
         if situation.question is Question.HISTORY:
-            self._offer(self._report.choices(situation))
+            self.output.show_choices(self._report.choices(situation))
             self._offered = situation
             text_id = "question.history.merge" if situation.way_back or situation.objects else "question.history"
             return replace(answers, source=self._read(text_id, **situation.fields))
@@ -129,10 +129,6 @@ class _Terminal:
     def _read(self, text_id: str, /, **facts: object) -> str:
         self.output.ask(text_id, **facts)
         return sys.stdin.readline().strip()
-
-    def _offer(self, choices: Sequence[NextStep]) -> None:
-        self.output.show(Report(cost=choices))
-        self.output.show_plan(())
 
     def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
         if situation != self._offered:

@@ -63,7 +63,7 @@ class RecoverReport:
         diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
         known = {*quoted_lines(self._faults.values()), situation.command, persisting(facts, situation).command}
         has_way_out = not has_failed or bool(situation.otherwise)
-        causes = describe_diagnoses(self._texts, diagnoses, has_way_out=has_way_out, known=known)
+        causes = describe_diagnoses(diagnoses, has_way_out=has_way_out, known=known)
         new = [item for item in causes if item not in self._causes]
         self._causes += new
         is_located = (

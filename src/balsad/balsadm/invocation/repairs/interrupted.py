@@ -10,6 +10,8 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.output.report import Report
+from balsad.balsadm.texts import Note
 
 
 def resume_operation(launcher: Launcher) -> None:
@@ -37,4 +39,4 @@ def _report_none(context: Context) -> None:
     others = sorted({journal.cluster for journal in unfinished(directory)})
     if others:
         raise Problem("repair-of-another", code=USAGE, name=context.session.connection.title, known=", ".join(others))
-    context.output.say("recover.none")
+    context.output.show(Report(result=[Note("recover.none", {})]))

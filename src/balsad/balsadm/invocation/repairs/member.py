@@ -20,11 +20,11 @@ from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.member_planner import MemberPlanner
 from balsad.balsadm.operations.recover.replace_member import ReplaceMember
 from balsad.balsadm.operations.upgrade.records import upgraded_to
-from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.output.report import Item, NextStep, Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses, diagnose_member
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import RecoverMember
-from balsad.balsadm.texts import Note
+from balsad.balsadm.texts import Note, Texts
 
 
 def recover_member(launcher: Launcher, action: RecoverMember) -> None:
@@ -72,20 +72,25 @@ def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
     return [supervisor_of(plan.host).start_command(), *commands[:1]] if is_startable else commands[:1]
 
 
-def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
+def _describe_member(texts: Texts, old: MemberStatus, host: MemberHost) -> list[Item]:
     if not old.member.ID:
-        context.output.say("member.new", name=old.name)
-    elif old.status is None:
-        context.output.say("member.silent", name=old.name, reason=old.error)
-        if host.is_certain and has_data(host) and not supervisor_of(host).pid():
-            if (diagnosis := diagnose_member(host, context.text)).is_fatal:
-                context.output.say("member.exited")
-                context.output.show(Report(situation=describe_diagnoses(context.text, [diagnosis], has_way_out=True)))
-            elif read_wrong_keys(host) is None:
-                context.output.show(
-                    Report(situation=[NextStep.of("member.startable", supervisor_of(host).start_command())])
-                )
-    else:
-        context.output.say("member.answers", name=old.name)
+        return [Note("member.new", {"name": old.name})]
+    if old.status is not None:
+        return [Note("member.answers", {"name": old.name})]
+    items: list[Item] = [Note("member.silent", {"name": old.name, "reason": old.error})]
+    if host.is_certain and has_data(host) and not supervisor_of(host).pid():
+        if (diagnosis := diagnose_member(host, texts)).is_fatal:
+            items += [Note("member.exited", {}), *describe_diagnoses([diagnosis], has_way_out=True)]
+        elif read_wrong_keys(host) is None:
+            items.append(NextStep.of("member.startable", supervisor_of(host).start_command()))
+    return items
+
+
+def _report_member(context: Context, old: MemberStatus, others: Sequence[MemberStatus], host: MemberHost) -> None:
     voters = [other.name for other in others if is_in_quorum(other) and not other.member.isLearner]
-    context.output.show(Report(cost=[Note("member.others", {"alive": ", ".join(voters)})]))
+    context.output.show(
+        Report(
+            situation=_describe_member(context.text, old, host),
+            cost=[Note("member.others", {"alive": ", ".join(voters)})],
+        )
+    )

@@ -31,10 +31,12 @@ from balsad.balsadm.operations.recover.outage_gate import refuse_serving
 from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, SnapshotSource
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.cluster_survey import Depth, survey_members
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, RestoreCopy, SalvageData
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.texts import Note
 
 
 def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
@@ -49,7 +51,7 @@ def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
     elif not action.source:
         refuse_different_keys(context, cluster)
     if isinstance(action, RecoverQuorum) and launcher.survey is None:
-        context.output.say("quorum.lost", name=context.session.connection.label)
+        context.output.show(Report(situation=[Note("quorum.lost", {"name": context.session.connection.label})]))
 
     with runner.prepared() as journal:
         planner = _make_planner(launcher, action, cluster, journal, origin_of(context, None))
@@ -85,7 +87,10 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
         # If no member responds, that may be the reason for the rebuild.
         if problem.code == REFUSED:
             if _is_empty_successor(context, in_snapshot):
-                context.output.say("rebuild.reborn", name=context.session.connection.label, id=problem.facts["found"])
+                reborn = Note(
+                    "rebuild.reborn", {"name": context.session.connection.label, "id": problem.facts["found"]}
+                )
+                context.output.show(Report(situation=[reborn]))
             elif launcher.survey is None:  # otherwise `recover` has shown both, and the operator has chosen
                 raise
     runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)

@@ -58,7 +58,8 @@ def recover_space(launcher: Launcher, action: RecoverSpace) -> None:
         if plan.left_out:
             output.show(Report(cost=[Note("space.left-out", {"members": ", ".join(plan.left_out)})]))
         if shows_table:
-            output.say("space.full" if is_full else "space.not-full", name=context.session.connection.label)
+            state = Note("space.full" if is_full else "space.not-full", {"name": context.session.connection.label})
+            output.show(Report(situation=[state]))
         if action.keep != _ALL:
             source, revision, copy_bytes = history()
             plan = replace(plan, source=source, backup=journal.path(BACKUP), revision=revision, copy_bytes=copy_bytes)

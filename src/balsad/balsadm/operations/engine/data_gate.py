@@ -38,7 +38,7 @@ from balsad.balsadm.output.report import Item, NextStep, Report
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
 from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss
@@ -103,6 +103,10 @@ class DataGate:
         """The members and IDs of silent processes that were seen to keep running."""
         self._unread: list[str] = []
         """The members whose keys the plan could not read."""
+        self._digests: dict[str, int] = {}
+        """Of the data that the plan has compared, by `write_mark`."""
+        self._final_digests: dict[str, int | None] = {}
+        """Of the stopped members, by name. None for one that has accepted a write since the plan."""
         recorded = of_plain(LostWrites, journal.facts.get(LOST_WRITES, {}))
         # Whoever starts the members again after an interruption may have decided to keep their data.
         self._announced = replace(recorded, serving=())
@@ -188,7 +192,7 @@ class DataGate:
             copy = name_of_path(host, HostWork(host, self._journal.stamp).old_data_dir)
             if (loss.permanent or loss.own).count or (loss.objects is not None and loss.conflicts.count):
                 merge = Note("key-loss.merge", {"member": host.name}) if loss.can_be_merged else None
-                steps += ways_back(copy, loss.objects, merge)
+                steps += ways_back(copy, loss.objects, merge, self._final_digests.get(host.name))
         self._output.show(Report(next_steps=steps))
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
@@ -202,6 +206,7 @@ class DataGate:
             self._stated = assessment.statement
         self._output.result[LOST_WRITES] = lost.as_result()
         self._announced = replace(lost, serving=self._announced.serving)
+        self._final_digests |= {log.name: self._digests.get(write_mark(log)) for log in assessment.positions}
         self.record()
         return assessment.positions
 
@@ -220,7 +225,7 @@ class DataGate:
         serving = [] if are_stopped else self._serving(hosts, positions)
         keys = self._announced.keys
         if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
-            keys, self._unread = compare_displaced(
+            keys, self._unread, self._digests = compare_displaced(
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
             keys += tuple(loss for loss in self._announced.keys if loss.members[0] not in names)

@@ -18,7 +18,7 @@ from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
-from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.balsadm.texts import Note
@@ -33,17 +33,17 @@ def compare_displaced(
     hosts: Sequence[MemberHost],
     positions: Sequence[DataPosition],
     serving: Sequence[DataPosition],
-) -> tuple[tuple[KeyLoss, ...], list[str]]:
-    """Return the lost keys, and the members whose loss is unknown because their keys could not be read.
+) -> tuple[tuple[KeyLoss, ...], list[str], dict[str, int]]:
+    """Return the lost keys, the members whose keys could not be read, and the digests of the data that can be merged.
 
-    `read_kept_keys` is `Displacement.kept_keys`.
+    `read_kept_keys` is `Displacement.kept_keys`. The digests are by `write_mark`, so a later write outdates them.
     """
     host_of = {host.name: host for host in hosts}
     running = [position for position in serving if supervisor_of(host_of[position.name]).pid()]
     seems_complete = any(kept.lacks(position) is None and not kept.is_source(position) for position in running)
     hashes = compare_hashes(cluster) if seems_complete else None
     may_diverge = hashes in (Match.DIFFERENT, Match.UNKNOWN)
-    losses, unread = [], []
+    losses, unread, digests = [], [], {}
     # A process that runs beside a majority need not have joined it, and then has no hash.
     hashed = [position for position in running if cluster.serving(host_of[position.name].client_urls)]
     for group in groups_to_compare(kept, positions, hashed, hashes_differ=may_diverge):
@@ -69,7 +69,9 @@ def compare_displaced(
         else:
             is_corrupt = hashes is Match.DIFFERENT and first in running  # only proven damage explains differences away
             losses.append(describe_loss(kept, group, comparison, is_corrupt=is_corrupt))
-    return tuple(losses), unread
+            if losses[-1].can_be_merged:
+                digests[write_mark(first)] = hash((first.cluster_id, first.last_write, keys.digest()))
+    return tuple(losses), unread, digests
 
 
 def _read_files(host: MemberHost, position: DataPosition, *, with_uncommitted: bool) -> KeySet:

@@ -52,12 +52,12 @@ def describe_lost_writes(lost: LostWrites, with_data: Collection[str] = ()) -> l
     return items
 
 
-def ways_back(copy: str, objects: LostObjects | None, merge: Note | None) -> list[NextStep]:
+def ways_back(copy: str, objects: LostObjects | None, merge: Note | None, digest: int | None = None) -> list[NextStep]:
     """How to get keys back from data that was given up. `merge` is the condition for a merge, if one is possible."""
     if objects is not None:
         return list(objects.next_steps(copy, can_wait=True))
     if merge is not None:
-        return [NextStep(merge, command_line("balsadm", "restore", copy, "--merge"), can_wait=True)]
+        return [NextStep(merge, command_line("balsadm", "restore", copy, "--merge"), can_wait=True, data_digest=digest)]
     return [
         NextStep.of("key-loss.by-prefix", command_line("balsadm", "restore", copy, "--prefix", "PREFIX"), can_wait=True)
     ]

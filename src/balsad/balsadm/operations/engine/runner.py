@@ -265,8 +265,8 @@ class Runner:
                 lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), ["balsadm doctor"]
             states = {step_id: journal.state_of(step_id) for step_id in lines}
             output.result.update(repair=journal.id, path=journal.directory, steps=states)
-            for step_id, line in lines.items():
-                output.say(f"abandon.{states[step_id]}", step=line)
+            progress = [Note(f"abandon.{states[step_id]}", {"step": line}) for step_id, line in lines.items()]
+            output.show(Report(situation=progress))
             self.confirm([output.text("step.abandon", id=journal.id)])
             abandon.abandon(cluster, journal, hosts)
         record_progress(self.session, cluster)

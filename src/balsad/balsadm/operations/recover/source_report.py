@@ -16,7 +16,7 @@ from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.operations.recover.source_choice import VerifiedSource
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Detail, NextStep, Report
+from balsad.balsadm.output.report import Detail, NextStep, Report, Table
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -76,9 +76,9 @@ def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) ->
         for log in source.intact_logs
     ]
     if shows_table:
-        output.say("rebuild.survivors")
         rows = [_table_row(output, log, source) for log in source.all_logs]
-        output.table(("member", "cluster", "log", "written", "state"), rows, header=True)
+        table = Table(rows, ("member", "cluster", "log", "written", "state"))
+        output.show(Report(situation=[Note("rebuild.survivors", {}), table]))
 
 
 def _table_row(output: Output, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:

@@ -29,7 +29,16 @@ if TYPE_CHECKING:
 _LOG_LINES: Final = 300
 """Enough to reach the message of a Go panic, which its stack traces follow."""
 _SHOWN_CHARACTERS_MAX: Final = 500
-_REPAIR: Final = re.compile(r"balsadm (recover|restore|member)\b")
+ADVISES_REPAIR: Final = frozenset(
+    {
+        *("address-not-local", "already-bootstrapped", "cluster-id-mismatch", "compact-needs-revision", "corrupt"),
+        *("data-inconsistent", "database-broken", "database-missing", "entry-undecodable", "file-system-damaged"),
+        *("foreign-history", "future-rev", "internal-error", "lease-without-lessor", "log-broken", "log-lost"),
+        *("log-missing", "member-not-enough-started", "member-removed", "membership-broken", "no-leader"),
+        *("no-space", "no-voter-left", "others-still-run", "peer-url-exist", "restore-moved", "schema-undetected"),
+    }
+)
+"""The messages whose advice names `recover`, `restore` or `member`."""
 _SUBJECT_FIELD: Final = re.compile(r"(?i)(variable|flag|version|path|dir|file|name|\bid|urls?|address|index|revision)$")
 """The fields of a JSON line that say what its message is about. The others may hold requests or secrets."""
 _COLOR: Final = re.compile(r"\x1b\[[0-9;]*m")
@@ -66,7 +75,7 @@ class MemberDiagnosis:
 
 
 def describe_diagnoses(
-    texts: Texts, diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool, known: Collection[str] = ()
+    diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool, known: Collection[str] = ()
 ) -> list[Item]:
     """Explain each cause once, with the log of the first member that has it. The other members are evidence.
 
@@ -92,7 +101,7 @@ def describe_diagnoses(
             items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
         if first.explained_id:
             items.append(Indented(Note(f"means.{first.message_id}", {})))
-            if not (has_way_out and _REPAIR.search(texts(f"do.{first.message_id}"))):
+            if not (has_way_out and first.message_id in ADVISES_REPAIR):
                 items.append(Indented(NextStep(Note(f"do.{first.message_id}", {}))))
         elif first.setting_places:
             continue
@@ -154,7 +163,7 @@ def _with_error(diagnosis: MemberDiagnosis, error: LoggedError | None) -> Member
 def report_member(output: Output, host: MemberHost) -> dict[str, object]:
     """Print the diagnosis of a member for which an operation has waited in vain. Returns it for the JSON output."""
     diagnosis = diagnose_member(host, output.text)
-    output.show_failure(describe_diagnoses(output.text, [diagnosis], has_way_out=False))
+    output.show_failure(describe_diagnoses([diagnosis], has_way_out=False))
     return asdict(diagnosis)
 
 

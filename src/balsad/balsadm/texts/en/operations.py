@@ -109,7 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "key-loss.conflicts": "{count:,} {count:key gets|keys get} the value of the kept data: {prefixes}",
     "key-loss.deleted": "{count:,} deleted {count:key returns|keys return}: {prefixes}",
     "key-loss.unknown": "The keys of {members} could not be compared with the data that is kept: {reason}.",
-    "key-loss.merge": "If you need the keys that only the old data of {member} has:",
+    "key-loss.merge": "If you need the keys that only the old data of {member:and} has:",
     "key-loss.by-prefix": "If you need some of the keys that only the old data has:",
     "problem.writes-unannounced": "The data of {members} has writes that would be lost, and the confirmed plan did not say so. That data was not moved. Resuming checks it again: it includes those writes, or shows the loss and asks.",
     "problem.copy-outdated": "{members} acknowledged writes after the source was copied, and other members already have the copy. Resuming would lose those writes. Give the operation up; that prints the command which keeps them: balsadm recover abandon",

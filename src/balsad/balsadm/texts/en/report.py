@@ -52,6 +52,9 @@ TEXTS: Final[dict[str, str]] = {
     "plan.same-steps": "The steps are the same as in the repair above.",
     "recover.serves.uncompared": "{name} serves requests, but its data could not be checked completely.",
     "next.later": "After that:",
-    "question.history.merge": "To add keys, stop here and use a command above. Otherwise, whose data is kept, {first} or {second}? (Enter to stop)",
+    "doctor.unread-brief": "Not checked: {source} of {about} (-v says why).",
+    "doctor.can-wait": "Warnings for after the repair (-v shows their remedies):",
+    "stopped-by.interrupted": "The command was interrupted.",
+    "question.history.merge": "To keep the keys of both, press Enter and use the commands above. An answer here keeps only one copy.\nWhose data is kept, {first} or {second}? (Enter to stop)",
     "next.doctor": "To see what is wrong, without changing anything:",
 }

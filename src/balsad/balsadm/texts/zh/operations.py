@@ -109,7 +109,7 @@ TEXTS: Final[dict[str, str]] = {
     "key-loss.conflicts": "{count:,} 个键将采用所保留数据中的值：{prefixes}",
     "key-loss.deleted": "{count:,} 个已删除的键将重新出现：{prefixes}",
     "key-loss.unknown": "无法将 {members} 的键与保留的数据比较：{reason}。",
-    "key-loss.merge": "如果需要仅 {member} 的旧数据拥有的键：",
+    "key-loss.merge": "如果需要仅 {member:and} 的旧数据拥有的键：",
     "key-loss.by-prefix": "如果需要仅旧数据拥有的部分键：",
     "problem.writes-unannounced": "{members} 的数据中有将会丢失的写入，而已确认的计划并未说明。这些数据没有被移走。继续执行时会重新检查：要么包含这些写入，要么显示损失并请求确认。",
     "problem.copy-outdated": "{members} 在复制数据源之后又确认了写入，而其他成员已经装上了该副本。继续执行会丢失这些写入。请放弃此操作，随后会打印保留这些写入的命令：balsadm recover abandon",

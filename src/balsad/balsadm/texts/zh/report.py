@@ -52,6 +52,9 @@ TEXTS: Final[dict[str, str]] = {
     "plan.same-steps": "步骤与上面的修复相同。",
     "recover.serves.uncompared": "{name} 仍在处理请求，但未能完整检查其数据。",
     "next.later": "在此之后：",
-    "question.history.merge": "如要取回键，请在此停止并使用上面的命令。否则，保留谁的数据，{first} 还是 {second}？（直接回车表示停止）",
+    "doctor.unread-brief": "未检查：{about} 的{source}（-v 会显示原因）。",
+    "doctor.can-wait": "修复之后再处理的警告（-v 会显示处理方法）：",
+    "stopped-by.interrupted": "命令已被中断。",
+    "question.history.merge": "如要保留双方的键，请直接回车并使用上面的命令。在此作答只会保留一份数据。\n保留谁的数据，{first} 还是 {second}？（直接回车表示停止）",
     "next.doctor": "查看问题所在（不做任何更改）：",
 }
