@@ -17,6 +17,7 @@ from balsad.balsadm.backup.members.access import BackupNotPermitted, require_bac
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
@@ -34,7 +35,7 @@ from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
@@ -137,7 +138,12 @@ class Recovery:
             report = replace(report, findings=[*report.findings, *check_control_plane(self.output, urls)])
         self.dialog.conclude(report, has_changed=bool(self.steps))
         if self.answers.source and not self.has_used_source:
-            raise Problem("source-unused", code=REFUSED, source=self.answers.source)
+            unused = Problem("source-unused", code=REFUSED, source=self.answers.source)
+            if all(member.name != self.answers.source for member in report.facts.members):
+                command = command_line("balsadm", "restore", self.answers.source, "--dry-run")
+                self.output.show(Report(next_steps=[NextStep.of("recover.restore-instead", command)]))
+                unused.suggest(command)
+            raise unused
 
     def exit_code(self, code: int) -> int:
         """A refusal says that nothing was changed, which is untrue after an earlier step."""

@@ -172,6 +172,11 @@ def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeyp
             assert balsadm("restore", tmp_path / name, "--merge", "--yes", "-w", "json").json["result"]["merged"] == 1
         assert balsadm("recover", "--yes").code == 0
 
+        archive = shutil.make_archive(tmp_path / "merged", "gztar", tmp_path / "m1.a")
+        refused = balsadm("recover", "--from", archive, "-w", "json")
+        assert refused.code == 3
+        assert f"restore {archive} --dry-run" in str(refused.json["next"])
+
 
 def cut_last_record(member):
     (segment,) = member.glob("wal/*.wal")

@@ -42,7 +42,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.freed": "Objects whose finalizers were removed: {count}.",
     "k8s.undone": "Restored {count} {count:object|objects}.",
     "objects.missing": "Only {name} has the following objects. Bring back those that you need:",
-    "objects.changed": "{name} has another version of the following objects. If you need it, for example for a newer spec:",
+    "objects.changed": "{name} has another version of the following objects; the difference may be just their status. If you need its spec or data, and have not restored it yet:",
     "objects.unnamed": "To see the other objects ({count}), which the same commands bring back:",
     "objects.stranded": "{count} {count:object|objects} {count:is|are} left out, because an owner or a claim is missing or was recreated:",
     "objects.lacks": "{name} needs {other}",

@@ -42,7 +42,7 @@ TEXTS: Final[dict[str, str]] = {
     "k8s.freed": "已移除 {count} 个对象的 finalizer。",
     "k8s.undone": "已恢复 {count} 个对象。",
     "objects.missing": "以下对象仅存在于 {name}。请按需恢复：",
-    "objects.changed": "以下对象在 {name} 中有另一个版本。如果需要该版本（例如较新的 spec）：",
+    "objects.changed": "以下对象在 {name} 中有另一个版本，差别可能仅在于 status。如果需要该版本的 spec 或数据，且尚未恢复过：",
     "objects.unnamed": "查看其余 {count} 个对象（可用同样的命令恢复）：",
     "objects.stranded": "{count} 个对象的属主或 PVC 缺失或已被重建，因此不予恢复：",
     "objects.lacks": "{name} 依赖 {other}",
