@@ -12,7 +12,7 @@ import subprocess
 import sys
 import threading
 from contextlib import nullcontext, suppress
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 from urllib.request import ProxyHandler, build_opener
 
 import pytest
@@ -153,7 +153,7 @@ def create_cluster_on(host):
     """The command needs systemd and fixed ports, so this passes its plan to the runner. It knows no cluster yet."""
     cluster = Mock(reconnected=lambda: nullcontext(Mock(serving=lambda _: [])))
     runner = Runner(
-        session=Mock(), output=Mock(result={}), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0
+        session=Mock(), output=MagicMock(result={}), command=[], confirm=pytest.fail, make_claim=Mock(), observe_s=0
     )
     hosts = (MemberHost(name="new", data_dir=str(host.data_dir)),)
     plan = CreatePlan(name="new", cluster_file="", hosts=hosts, timeout_s=1)
