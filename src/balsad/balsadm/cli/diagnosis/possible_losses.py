@@ -17,6 +17,7 @@ from balsad.balsadm.texts import Note
 def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
     """Name the keys, also as `result.possible_losses`. Of the copies of one history, only the last is named."""
     output.result.pop("possible_losses", None)  # that of an earlier survey
+    losses = []
     current = next((copy for copy in copies if copy.relation is Relation.CURRENT), None)
     keep = command_line("balsadm", "recover", "--from", current.name) if current and current.is_running else ""
     for copy in copies:
@@ -35,8 +36,7 @@ def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
             output.show(Report(result=list(map(Detail, listing)), next_steps=[step]))
             if keep and copy.kind is CopyKind.BACKUP:  # `status` compares no keys, and may keep reporting it
                 output.show(Report(next_steps=[NextStep(Note("copy.dismiss", fields), keep, can_wait=True)]))
-            output.result.setdefault("possible_losses", []).append(
-                {**copy.fields, "keys": keys.as_result(), "command": output.advice(command)}
-            )
+            losses.append({**copy.fields, "keys": keys.as_result(), "command": output.advice(command)})
+            output.result["possible_losses"] = losses
         if copy.has_db_only and copy.relation is Relation.CONTAINED and copy.kind is not CopyKind.MEMBER:
             output.note_once("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
