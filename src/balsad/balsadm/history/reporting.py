@@ -45,7 +45,7 @@ def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
     else:
         requested = str(request.revision or request.backup or "latest")
     if not (output.shows_details or request.revision):
-        return requested
+        return output.text("restore.source-latest") if requested == "latest" else requested
     return output.text("restore.source", request=requested, revision=point.revision, timeline=point.stored.label)
 
 
@@ -61,7 +61,8 @@ def report_point(output: Output, history: ClusterHistory, request: Request, poin
             f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision
         )
     elif point.time_ms:
-        output.note("restore.moment", revision=point.revision, time=time_text(point.time_ms))
+        text_id = "restore.moment" if output.shows_details or request.revision else "restore.moment-brief"
+        output.note(text_id, revision=point.revision, time=time_text(point.time_ms))
     else:
         output.note("restore.moment-timeless", revision=point.revision)
     report_choice(output, history, request, point)

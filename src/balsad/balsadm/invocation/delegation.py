@@ -1,12 +1,15 @@
-"""`DelegatedContext`: the output and the session of one repair that `balsadm recover` carries out."""
+"""The output and the session of each command that `balsadm recover` carries out."""
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Final
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.commands import make_root
+from balsad.balsadm.commands.declaration import name_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.survey.table.actions import Operate, RecoverQuorum
@@ -16,23 +19,23 @@ _ANSWERS: Final = ("gone", "from", "address", "members")
 """The flags of `recover` that have gone into the action."""
 
 
-class DelegatedContext(Context):
-    """It has the name of the action's subcommand, so that messages and the journal name that command."""
+class _StepContext(Context):
+    """It shares the cluster, the report and the common flags with `recover`."""
 
-    def __init__(self, parent: Context, action: Operate) -> None:
-        super().__init__(_equivalent_command(parent, action), parent.output.console, parent.text, action.command)
-        self.session.connection = parent.session.connection
+    def __init__(self, parent: Context, command: Command, line: str) -> None:
+        flags = command.merged_flags.flags
+        has_own_login = flags["user"].changed
+        for name, flag in flags.items():
+            if name not in _ANSWERS and not flag.changed and parent.given(name):
+                flag.value, flag.changed = parent.flags.flags[name].value, True
+        super().__init__(command, parent.output.console, parent.text, name_of(command))
+        connection = parent.session.connection
+        self.session.connection = connection.of_user(self.flag("user"), "") if has_own_login else connection
         self.session.cluster_name, self.session.runs_in_pods = parent.session.cluster_name, parent.session.runs_in_pods
-        self.line, self.args = action.line, list(action.operands)
-        self.options = {
-            name: list(value) if isinstance(value, tuple) else value for name, value in action.options.items() if value
-        }
+        self.line = line
         self._has_announced = True
         self.output.continue_report(parent.output)
         self.output.backup_flags = parent.output.backup_flags
-        # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
-        is_from_survivors = isinstance(action, RecoverQuorum) and bool(action.gone)
-        self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -41,10 +44,26 @@ class DelegatedContext(Context):
             yield
 
 
-def _equivalent_command(parent: Context, action: Operate) -> Command:
-    """Return the action's subcommand, with the flags that it shares with `recover`."""
-    command, _ = make_root().find(action.command.split())
-    for name, flag in command.merged_flags.flags.items():
-        if name not in _ANSWERS and parent.given(name):
-            flag.value, flag.changed = parent.flags.flags[name].value, True
-    return command
+class DelegatedContext(_StepContext):
+    """It has the name of the action's subcommand, so that messages and the journal name that command."""
+
+    def __init__(self, parent: Context, action: Operate) -> None:
+        command, _ = make_root().find(action.command.split())
+        super().__init__(parent, command, action.line)
+        self.args = list(action.operands)
+        self.options = {
+            name: list(value) if isinstance(value, tuple) else value for name, value in action.options.items() if value
+        }
+        # With --gone alone, the choice is the data of the survivors: not a backup, and not what can be salvaged.
+        is_from_survivors = isinstance(action, RecoverQuorum) and bool(action.gone)
+        self._yes_accepts_loss = bool(parent.given("from") or (is_from_survivors and parent.given("gone")))
+
+
+class ChosenContext(_StepContext):
+    """A printed command that the operator has selected in a terminal, such as a merge."""
+
+    def __init__(self, parent: Context, line: str) -> None:
+        command, arguments = make_root().find(shlex.split(line)[1:])
+        command.merged_flags.parse(arguments)
+        super().__init__(parent, command, line)
+        self.changes = NextCommand(line).changes

@@ -27,7 +27,7 @@ from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.invocation.delegation import DelegatedContext
+from balsad.balsadm.invocation.delegation import ChosenContext, DelegatedContext
 from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_merge
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
@@ -71,7 +71,9 @@ class Dialog(Protocol):
 
     def agrees(self, situation: Situation) -> bool: ...
 
-    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers: ...
+    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext: ...
+
+    def run(self, chosen: ChosenContext) -> None: ...
 
     def announce(self, situation: Situation, action: Operate) -> None: ...
 
@@ -113,8 +115,9 @@ class Recovery:
             if action is None and self.dialog.is_interactive and situation.question is not Question.NONE:
                 if situation.question is Question.AGREE:
                     action = situation.offer if self.dialog.agrees(situation) else None
-                elif (answers := self.dialog.ask(report, situation, self.answers)) != self.answers:
-                    self.answers = answers
+                elif (answer := self.dialog.ask(report, situation, self.answers)) != self.answers:
+                    if not self._follow(answer):
+                        return
                     report, situation = self._settled()
                     continue
             if action is None or action in self.attempted:
@@ -220,6 +223,20 @@ class Recovery:
             self.has_used_source = True
 
     # ---- actions
+
+    def _follow(self, answer: Answers | ChosenContext) -> bool:
+        """Record the answers, or run the chosen command. Returns whether the recovery continues."""
+        if isinstance(answer, Answers):
+            self.answers = answer
+            return True
+        self.dialog.run(answer)
+        step = answer.output
+        if not answer.changes:  # it has shown something, and the question is still open
+            return True
+        self.output.adopt(step)
+        self.steps.append({"command": answer.line, "action": None, "code": step.code, "result": step.result})
+        has_taken_over = answer.name == self.context.name
+        return not (step.code or has_taken_over or self.context.flags.on("dry-run"))
 
     def _act(self, report: Examination, situation: Situation, action: RecoveryAction) -> None:
         match action:

@@ -97,7 +97,8 @@ class Renderer:
             text = self.texts(step.condition.text_id, **{**step.condition.facts, "command": ""})
             yield from self.prose(text.rstrip(), indent)
         if step.command:
-            yield _COMMAND_INDENT + printable(redact_passwords(step.command))
+            margin = _COMMAND_INDENT if step.number is None else f"{_INDENT}[{step.number}] "
+            yield margin + printable(redact_passwords(step.command))
 
     def _findings(self, findings: Iterable[Finding]) -> Iterator[str]:
         for group, text in advised_sentences(self.texts, findings):

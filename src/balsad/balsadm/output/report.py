@@ -51,6 +51,8 @@ class NextStep:
     """Whether it follows the other steps of the run, as a merge follows the repairs."""
     data_digest: int | None = None
     """Of the data of the `member` that `condition` names. Members with identical data need only one of their steps."""
+    number: int | None = None
+    """What selects it in a terminal's question."""
 
     @classmethod
     def of(cls, text_id: str, command: str, /, *, can_wait: bool = False, **facts: object) -> NextStep:

@@ -85,7 +85,7 @@ def test_every_version_of_a_key_is_archived_and_restorable(tmp_path: Path) -> No
         assert ask("get", "app/a", "--at", deleted - 1)["value"] == "two"
         assert ask("rollback", "app/a", "--to", deleted - 1, "--yes")["missing"] == 1
 
-        newest = balsadm("restore", "latest", "--to-dir", tmp_path / "newest")
+        newest = balsadm("restore", "latest", "--to-dir", tmp_path / "newest", "-v")
         assert newest.code == 0 and f"Revision {last}" in newest.error
         earlier = balsadm("restore", "--at", deleted - 1, "--to-dir", tmp_path / "earlier")
         assert f"revisions {deleted} to {last}" in earlier.error

@@ -1,5 +1,6 @@
 """`restore COPY --merge` after a restore by hand, and the names by which commands take a copy."""
 
+import io
 import os
 import shutil
 import time
@@ -99,6 +100,34 @@ def test_a_merge_adds_the_copys_keys_and_undoes_nothing_that_the_cluster_did(tmp
 
         refused = merge("--yes")
         assert (refused.code, refused.json["findings"][0]["id"]) == (3, "merge-unrelated")
+
+
+def test_a_terminal_runs_the_chosen_merge_and_has_no_default(tmp_path, monkeypatch):
+    def recover(typed, *flags):
+        keyboard = io.StringIO(typed)
+        keyboard.isatty = lambda: True
+        monkeypatch.setattr("sys.stdin", keyboard)
+        code = balsadm("recover", *flags).code
+        assert keyboard.read() == ""
+        with connected(cluster) as client:
+            return code, sorted(stored(client))
+
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        host = cluster[0]
+        cluster.put("/shared", "x")
+        copy_data(cluster, tmp_path / "earlier")
+        cluster.put("/orders/1", "x")
+        host.stop()
+        host.data_dir.rename(tmp_path / "m1.bak")
+        (tmp_path / "earlier").rename(host.data_dir)
+        host.start()
+        cluster.put("/jobs/1", "x")
+        name = balsadm("status", "-w", "json").json["cluster"]
+
+        assert recover("yes\n4\n\n") == (1, ["/jobs/1", "/shared"])
+        assert recover("1\n", "--dry-run") == (0, ["/jobs/1", "/shared"])
+        assert recover("3\nno\n") == (3, ["/jobs/1", "/shared"])
+        assert recover(f"1\n{name}\n") == (0, ["/jobs/1", "/orders/1", "/shared"])
 
 
 def copy_data(cluster, *targets):

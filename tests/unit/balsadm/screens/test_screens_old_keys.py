@@ -73,3 +73,24 @@ def test_undo(screen):
     shown.show(reports.objects_report(plan, reports.Source())).confirm(Note("restore.step-put", {"count": 100}))
     outcome = Outcome(replaced=[b"/registry/pods/shop/web-0"])
     shown.show(reports.outcome_report(LAYOUT, outcome, Note("k8s.undone", {"count": 100}))).check()
+
+
+@pytest.mark.parametrize("others", [[], [b"/jobs/6"], keys("/tasks/", 4)])
+def test_the_advice_for_one_deleted_key_matches_no_other_key(others):
+    steps = reports.merge_report(LAYOUT, replace(PLAN, absent=[b"/jobs/5", *others]), SOURCE).next_steps
+
+    assert [str(step.command) for step in steps if "/jobs/5" in str(step.command)] == [
+        f"balsadm rollback /jobs/5 --to {COPY}"
+    ]
+
+
+def test_verbose_lists_every_key_that_a_plan_writes(screen):
+    missing, changed, deleted = (keys(f"/{name}/", 1100) for name in "abc")
+    guards = {**dict.fromkeys(missing, 0), **dict.fromkeys(changed, 7)}
+    for report, written in (
+        (reports.merge_report(LAYOUT, replace(PLAN, guards=guards), SOURCE), guards),
+        (reports.rollback_report(LAYOUT, missing=missing, changed=changed, deleted=deleted), [*guards, *deleted]),
+    ):
+        lines = screen("balsadm restore -v").show(report).lines
+
+        assert {line.strip().encode() for line in lines} >= set(written)

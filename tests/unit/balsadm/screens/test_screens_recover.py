@@ -31,7 +31,7 @@ from tests.kit.balsadm.surveys import RIVAL, UNREAD
 CHECKS = ("no-leader", "member-down", "data-elsewhere", "cluster-mismatch")
 HEALTHY = site("up", "up", "up")
 FORMS = pytest.mark.parametrize("flag", ["", " --lang=zh", " -v"], ids=["en", "zh", "verbose"])
-FROM_SURVIVOR = "stage-all stop-all fetch-source apply-log make-all place-all compare-all"
+FROM_SURVIVOR = "stage-survivor stop-all fetch-source apply-log make-all place-all compare-all"
 
 
 class Run:
@@ -232,6 +232,6 @@ def test_unanswered_question_after_a_repair(screen, flag):
     run = Run(screen(f"balsadm recover{flag}"))
     shown = run.screen.show(Report(next_steps=ways_back(ASIDE, None, Note("key-loss.merge", {"member": "m1"}))))
     situation = run.survey(set_back(scenes.shop()))
-    shown.output.show_choices(run.report.choices(situation))
-    shown.output.note("question.history.merge", **situation.fields)
+    shown.output.show_choices(run.report.menu(situation))
+    shown.output.note("question.history")
     shown.check()

@@ -14,6 +14,7 @@ from balsad.balsadm.texts import Note, Texts
 from tests.kit.balsadm import scenes
 
 MEMBERS = ("m1", "m2", "m3")
+LATEST = Note("restore.source-latest", {})
 
 
 def plan(shown, source, lost):
@@ -41,7 +42,7 @@ def test_kubernetes_dry_run(screen):
 
 
 def test_onto_empty_members(screen):
-    shown = plan(screen("balsadm restore latest --yes"), "latest", LostWrites(unexamined=MEMBERS))
+    shown = plan(screen("balsadm restore latest --yes"), LATEST, LostWrites(unexamined=MEMBERS))
     shown.show(Report(result=scenes.rebuild_done("prod"))).check()
 
 
@@ -79,7 +80,7 @@ def test_refusal(screen):
     ids=["interrupted", "failed"],
 )
 def test_unfinished_step(screen, problem):
-    shown = plan(screen("balsadm restore latest --yes"), "latest", LostWrites(unexamined=MEMBERS))
+    shown = plan(screen("balsadm restore latest --yes"), LATEST, LostWrites(unexamined=MEMBERS))
     shown.output.retry_command = "balsadm restore latest"
     progress = StepProgress(shown.output, 4)
     with progress.naming_failure():

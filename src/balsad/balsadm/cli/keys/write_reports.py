@@ -35,8 +35,12 @@ class Source:
     def restore_prefix(self, prefix: bytes) -> str:
         return command_line("balsadm", "restore", *self.restore_args, *self.flags, b"--prefix=" + prefix)
 
+    def can_select(self, key: bytes) -> bool:
+        """Whether a command can restore this key alone."""
+        return bool(self.point) and not is_prefix(key)
+
     def take_value(self, key: bytes) -> str:
-        if not self.point or is_prefix(key):
+        if not self.can_select(key):
             return self.restore_prefix(key)
         return _rollback(key, "--to", self.point, *self.flags)
 
@@ -212,20 +216,30 @@ def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Repor
     undecided = [key for key in plan.undecided if not layout.is_maintained(key)]
     next_steps = [
         *_steps(Note("merge.restore-objects", {}), undo_commands),
-        *_steps(Note("merge.restore-absent", {}), map(source.restore_prefix, _covering_prefixes(plain))),
+        *_restore_absent(plain, source),
         *_steps(Note("merge.take-value", {}), map(source.take_value, undecided[:_EXAMPLES_MAX])),
     ]
     return Report(situation=_writes(layout, plan.missing, plan.changed), cost=cost, next_steps=next_steps)
 
 
-def _covering_prefixes(keys: Sequence[bytes]) -> list[bytes]:
-    """A few narrow prefixes that have all of the keys."""
+def _restore_absent(keys: Sequence[bytes], source: Source) -> list[NextStep]:
+    """Name a key where that takes few commands: the prefix /jobs/5 would also set /jobs/50 back."""
+    named: list[str] = []
+    prefixes = []
+    for group in _few_groups(keys):
+        if (len(group) == 1 or len(keys) <= _EXAMPLES_MAX) and all(map(source.can_select, group)):
+            named += map(source.take_value, group)
+        else:
+            prefixes.append(source.restore_prefix(common_start(group)))
+    return [*_steps(Note("merge.restore-key", {}), named), *_steps(Note("merge.restore-absent", {}), prefixes)]
+
+
+def _few_groups(keys: Sequence[bytes]) -> Iterable[Sequence[bytes]]:
+    """Group the keys by their top directory, unless there are too many."""
     directories: dict[bytes, list[bytes]] = {}
     for key in keys:
         directories.setdefault(key[: key.find(b"/", 1) + 1], []).append(key)
-    if len(directories) > _LINES_MAX:
-        return [common_start(keys)]
-    return [common_start(group) for group in directories.values()]
+    return [keys] if len(directories) > _LINES_MAX else directories.values()
 
 
 def after_merge_report(layout: ObjectLayout, plan: MergePlan, outcome: Outcome, revision: int) -> Report:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import chain
+from pkgutil import resolve_name
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
@@ -24,13 +25,14 @@ from balsad.balsadm.doctor.hosts import ignored_flags
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.delegation import ChosenContext
 from balsad.balsadm.invocation.recovery import Recovery
 from balsad.balsadm.operations.membership.addresses import normalize_destination
 from balsad.balsadm.output.report import Faults, Headline, Report
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
-from balsad.balsadm.survey.table.situation import Question, Situation, SituationId
+from balsad.balsadm.survey.table.situation import Question, Situation, SituationId, recover_with
 from balsad.balsadm.texts import Note
 
 _MAY_HIDE_FAULTS: Final = ("hosts", "hashes", "journals", "removal")
@@ -104,13 +106,10 @@ class _Terminal:
         self.output.show_choices(self._report.choices(situation)[:1])
         return self._is_yes("question.agree")
 
-    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers:
+    def ask(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
         names = situation.members
         if situation.question is Question.HISTORY:
-            self.output.show_choices(self._report.choices(situation))
-            self._offered = situation
-            text_id = "question.history.merge" if situation.way_back or situation.objects else "question.history"
-            return replace(answers, source=self._read(text_id, **situation.fields))
+            return self._choose_history(report, situation, answers)
         if situation.question is Question.SOURCE:
             return replace(answers, source=self._read("question.copy" if situation.copies else "question.source"))
         if situation.question is Question.LOST and self._is_yes("question.lost", members=", ".join(names)):
@@ -118,6 +117,27 @@ class _Terminal:
             hosts = self._read_addresses("question.replacement", [name for name in names if name in absent])
             return replace(answers, gone=answers.gone.union(names), addresses={**answers.addresses, **hosts})
         return replace(answers, addresses={**answers.addresses, **self._read_addresses("question.address", names)})
+
+    def _choose_history(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
+        """There is no default. The name of a member or a copy is accepted as well, and means `--from NAME`."""
+        menu = self._report.menu(situation)
+        self.output.show_choices(menu)
+        self._offered = situation
+        names = [*(copy.name for copy in situation.copies), *(member.name for member in report.facts.members)]
+        sources = {recover_with("--from", name): name for name in names}
+        commands = {name: command for command, name in sources.items()}
+        commands |= {str(step.number): step.command for step in menu}
+        while typed := self._read("question.history"):
+            if command := commands.get(typed):
+                if command in sources:
+                    return replace(answers, source=sources[command])
+                self.output.withdraw(command)
+                return ChosenContext(self.context, command)
+        return answers
+
+    def run(self, chosen: ChosenContext) -> None:
+        with chosen.running():
+            resolve_name(chosen.command.run)(chosen)
 
     def _read_addresses(self, text_id: str, names: Sequence[str]) -> dict[str, str]:
         typed = {name: text for name in names if (text := self._read(text_id, member=name))}

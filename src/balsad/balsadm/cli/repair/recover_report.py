@@ -24,7 +24,7 @@ from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diag
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.members import rejoin_action
-from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
+from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId, recover_with
 from balsad.balsadm.texts import Note, Texts
 
 _WITHOUT_FINDING: Final = (SituationId.FORCED, SituationId.FILES_DELETED, SituationId.MORE_ELSEWHERE)
@@ -94,6 +94,17 @@ class RecoverReport:
         if situation.objects and situation.action is None:
             return [*situation.objects.next_steps(situation.members[0]), *steps]
         return steps
+
+    def menu(self, situation: Situation) -> list[NextStep]:
+        """The choices, numbered for a terminal. It shows each plan before it asks, so no choice needs a dry run."""
+        real_runs = {
+            recover_with("--from", copy.name, "--dry-run"): recover_with("--from", copy.name)
+            for copy in situation.copies
+        }
+        return [
+            replace(step, command=real_runs.get(step.command, step.command), number=number)
+            for number, step in enumerate(self.choices(situation), 1)
+        ]
 
     def hand_over(self, facts: Facts, situation: Situation, *, has_failed: bool) -> Report:
         """Why only the operator can continue, and how. `has_failed`: the repair has been tried."""

@@ -38,7 +38,7 @@ def working_endpoints(members: Sequence[MemberStatus]) -> tuple[str, ...]:
 
 def tolerance_note(voters: int) -> Note:
     text_id = "membership.voters" if voters % 2 else "membership.voters-even"
-    return Note(text_id, {"count": voters, "failures": (voters - 1) // 2})
+    return Note(text_id, {"count": voters, "failures": (voters - 1) // 2, "half": voters // 2})
 
 
 def cluster_file_keys(host: MemberHost) -> dict[str, str]:

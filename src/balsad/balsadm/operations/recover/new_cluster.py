@@ -122,7 +122,9 @@ class NewCluster(Operation[ClusterPlan]):
         places = ", ".join(dict.fromkeys(host.place for host in plan.hosts))
         steps = list(plan.relocation.steps_before_stop(self.journal))
         if plan.stages_first:
-            steps.append(Step(RebuildStep.STAGE, self._stage, {"members": members}))
+            text_id = "step.stage-survivor" if plan.is_from_survivor else ""
+            fields = {"members": members, "member": plan.survivor}
+            steps.append(Step(RebuildStep.STAGE, self._stage, fields, text_id=text_id))
         steps.append(Step(RebuildStep.STOP, self._stop, {"hosts": places}))
         if plan.is_from_survivor:
             steps += survivor_steps(self)

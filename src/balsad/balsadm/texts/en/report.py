@@ -55,6 +55,5 @@ TEXTS: Final[dict[str, str]] = {
     "doctor.unread-brief": "Not checked: {source} of {about} (-v says why).",
     "doctor.can-wait": "Warnings for after the repair (-v shows their remedies):",
     "stopped-by.interrupted": "The command was interrupted.",
-    "question.history.merge": "To keep the keys of both, press Enter and use the commands above. An answer here keeps only one copy.\nWhose data is kept, {first} or {second}? (Enter to stop)",
     "next.doctor": "To see what is wrong, without changing anything:",
 }

@@ -217,7 +217,7 @@ TEXTS: Final[dict[str, str]] = {
     "question.lost": "If the {members:host|hosts} of {members:and} can come back, start {members:it|them}: nothing is lost. {members:Is it|Are they} lost for good? [y/N]",
     "question.replacement": "Address of the host that replaces that of {member} (Enter for none):",
     "question.address": "New address of the host of {member} (Enter if it has none):",
-    "question.history": "Whose data is kept, {first} or {second}? (Enter to stop)",
+    "question.history": "No command changes anything before you have confirmed its plan.\nNumber of the command to run (Enter to stop):",
     "question.source": "No member has data. Snapshot file, backup or copied data directory to restore (Enter to stop):",
     "question.copy": "Copy to continue with, from those above, or another snapshot file (Enter to stop):",
     "recover.runs": "The repair for this is: {command}",

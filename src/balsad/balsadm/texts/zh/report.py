@@ -55,6 +55,5 @@ TEXTS: Final[dict[str, str]] = {
     "doctor.unread-brief": "未检查：{about} 的{source}（-v 会显示原因）。",
     "doctor.can-wait": "修复之后再处理的警告（-v 会显示处理方法）：",
     "stopped-by.interrupted": "命令已被中断。",
-    "question.history.merge": "如要保留双方的键，请直接回车并使用上面的命令。在此作答只会保留一份数据。\n保留谁的数据，{first} 还是 {second}？（直接回车表示停止）",
     "next.doctor": "查看问题所在（不做任何更改）：",
 }

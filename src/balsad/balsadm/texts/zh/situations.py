@@ -217,7 +217,7 @@ TEXTS: Final[dict[str, str]] = {
     "question.lost": "如果 {members} 的主机能够恢复，请启动它们，不会丢失任何数据。它们是否已永久丢失？[y/N]",
     "question.replacement": "接替 {member} 的主机地址（直接回车表示没有）：",
     "question.address": "{member} 的主机的新地址（直接回车表示没有）：",
-    "question.history": "保留谁的数据，{first} 还是 {second}？（直接回车表示停止）",
+    "question.history": "在你确认计划之前，这些命令不会做任何更改。\n要运行的命令的编号（直接回车表示停止）：",
     "question.source": "没有成员拥有数据。要恢复的快照文件、备份或复制出来的数据目录（直接回车表示停止）：",
     "question.copy": "要使用的副本（见上文）或其他快照文件（按回车键停止）：",
     "recover.runs": "相应的修复是：{command}",
