@@ -1,5 +1,5 @@
 # Alerts on backups, from the file that `--metrics-file` writes for node_exporter's textfile collector.
-# They expect a full backup every hour, or every day while changes are archived continuously.
+# They expect a full backup every hour, or every day with continuous backup.
 # Several hosts may take backups, and their old files are still read. Only hosts that ran in the last two hours count,
 # and for the number of keys only the host with the newest backup.
 groups:
@@ -47,7 +47,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }}: no changes were stored for {{ $value | humanizeDuration }}"
-          action: "Run balsadm status, and journalctl -u 'balsad-follow-*' -u 'balsad-guard-*' on the archiving hosts"
+          action: "Run balsadm status, and journalctl -u 'balsad-follow-*' -u 'balsad-guard-*' on the guards' hosts"
 
       - alert: EtcdBackupCopyBehind
         expr: |

@@ -28,4 +28,7 @@ Actions: observe -> decide -> record -> run
     action_log.py   the journal's entries in the backup target
     actions.py      runs the action that is due
     maintenance.py  pauses and maintenance windows
+
+An alert is recorded as sent only once it is queued on disk, so a crash causes a duplicate rather than a loss. A finding
+that has become a symptom keeps its alert open. A check during which an action has ended is discarded and repeated.
 """

@@ -6,6 +6,13 @@
     journal    what all guards of the cluster did
 
 `RULES` has one row per action. Recovering a lost quorum, a reset and a restore are never automatic.
+
+To add an action, add a `Rule` to `RULES`, its name to the `guard.actions` keys in config/keys.py, its minimum interval
+to `Timings.between_s`, and the texts `guard.action.NAME`, `guard.done.NAME` and `guard.why.REASON`. Locking, hours, the
+action log and the health check afterwards apply to every rule.
+
+An action is a balsadm command, so the runner locks and verifies it; compaction is a single request under the cluster's
+lease. An action that finds the cluster locked is cancelled.
 """
 
 from __future__ import annotations

@@ -5,6 +5,8 @@ A guard restarts itself, under the same process ID, once the new version is inst
 A guard without that check (the "old guard") keeps running. It runs the new `balsadm` as child processes and fails on
 findings that it has no text for, so `adapt_for_old_guard` rewrites them. When it imports a module that has moved, a
 stub at the old path restarts it; tools/upgrade_stubs.py adds those to the wheel.
+
+An editable installation has no stubs. There, such a guard exits at its first late import, and systemd restarts it.
 """
 
 from __future__ import annotations

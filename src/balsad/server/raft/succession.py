@@ -10,6 +10,10 @@ applies.
 Only the leader lease gets weaker: a leader that still runs, but is disconnected, may have a successor before its lease
 ends. So reads must not be served by the lease (`forget_leader` refuses then).
 
+A running leader behind a firewall that rejects connections has lost its quorum: it commits nothing, serves no
+linearizable read and renews no lease. The simulator's `reject` fault is that firewall. A closed listener or one broken
+link starts no early election, because a connection remains.
+
 Source: the idea is from raft's ForgetLeader; the staggered elections are our own.
 """
 

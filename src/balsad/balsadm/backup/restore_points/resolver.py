@@ -5,6 +5,19 @@ inside a segment are read through a function that the caller supplies.
 
 There is no third outcome. Without evidence that a point is the requested one, the result is a `Refusal` with the
 nearest point, which the user can then name.
+
+1. Select the timeline: the cluster's highest `sequence` for `latest`, or the last one started by the requested time.
+   `latest` skips a timeline that holds only an empty cluster. After a `reset`, it is refused while the cluster has a
+   lower revision than before, or less than half the keys.
+2. Select the newest full backup at or before the revision that is complete, has not failed verification, and was not
+   taken from a lagging member.
+3. Append consecutive segments. If there are none, use a later backup with `compacted` at or below the revision.
+4. Find the state of authentication from the observations and backups around the point. If the selected backup has
+   another, take the three auth buckets from one that has it.
+
+Before segments are applied, the backup's last 16 revisions are compared with the segment that also has them. They
+differ if the cluster was restored while earlier data was still being stored. A revision is then taken from an older
+backup; `latest` and times are refused. So is `latest` if a backup lacks changes seen over five seconds before it.
 """
 
 from __future__ import annotations
