@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "help.backup follow": "Run continuous backup: store every change, for point-in-time recovery",
+    "help.backup follow": "Run only the guard's continuous backup, without alerts or repairs",
     "example.backup follow": "balsadm backup follow --keep-changes 14d",
     "flag.backup follow.every": "Interval of full backups (default: from the cluster file, or 24h)",
     "flag.max-lag": "How far the target may be behind the cluster; if not set, 1s (object stores: 5s)",
@@ -31,7 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "timeline.reason-events": "the cluster's history differs from the stored one",
     "timeline.reason-reset": "the cluster lacks the stored history and may have lost its data",
     "follow.archiving": "Keeping all changes from revision {revision} on, in timeline {timeline}.",
-    "follow.standby": "On standby: {host} is archiving this cluster. This process takes over if it stops.",
+    "follow.standby": "On standby: {host} is backing up this cluster. This process takes over if it stops.",
     "follow.replaced": "Another process has taken over the continuous backup.",
     "follow.timeline-started": "Started timeline {timeline} at revision {revision}: {reason}.",
     "follow.timeline-diverged": "Started timeline {timeline} at revision {revision}: {reason}. The cluster was restored, replaced or lost its data. Timeline {previous} ends at revision {previous_revision}; `balsadm restore` selects it with --timeline {previous}.",
@@ -147,7 +147,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.time-without-backup": "Refused: timeline {timeline} has no usable full backup that reaches back to the requested time.{advice}",
     "problem.time-between-leases": "Refused: Kubernetes' leases place the requested time between revisions {revision} and {unsure}, and the requested keys changed in between.\nTo use revision {revision} instead:\n  {command}",
     "problem.revision-before-timeline": "Refused: timeline {timeline} started at revision {first}, after the cluster was restored or replaced. Its database has a revision {revision}, but the cluster may have had other data under that number.{advice}",
-    "problem.target-incomplete": "Refused: {url} lacks the files that record how far timeline {timeline} reached. If it is a copy, complete the copy. Anything after revision {revision} would be lost.{advice}",
+    "problem.target-incomplete": "Refused: {url} lacks the files that record how far timeline {timeline} reached. If you have moved the backups here, transfer the remaining files. Anything after revision {revision} would be lost.{advice}",
     "problem.users-uncertain": "Refused: users, roles or the authentication switch may have changed around the requested point. The keys are stored, and can be restored with the users of the backup {other} ({time}).{advice}",
     "problem.users-not-stored": "Refused: no full backup has the users, roles and authentication switch of the requested point. The keys can be restored with those of the backup {other} ({time}); authentication may then be off.{advice}",
     "restore.lease-lists-unread": "{name} cannot be read. The keys are not affected, but leases without keys may differ.",

@@ -130,7 +130,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.other-repair": "another repair comes first ({command})",
     "guard.flags-unknown": "the flags of {member} on {host} cannot be read, so it is unknown whether it uses auto-compaction",
     "guard.compacts-itself": "{member} uses --auto-compaction-retention={value}",
-    "guard.not-stored": "changes are archived only up to revision {stored}, not yet up to {revision}",
+    "guard.not-stored": "changes are backed up only up to revision {stored}, not yet up to {revision}",
     # actions and their results
     "guard.begins-action": "{reason} The guard begins to {action} now.",
     "guard.resumes": "The guard resumes an interrupted action: {action}.",

@@ -8,7 +8,7 @@ TEXTS: Final[dict[str, str]] = {
     "help.backup schedule": "Schedule backups with a systemd timer, a cron line or a Kubernetes CronJob",
     "example.backup schedule": "balsadm backup schedule --every 1h",
     "flag.backup schedule.every": "Interval between full backups; must divide an hour or a day (default: from the cluster file, or 1h)",
-    "flag.follow": "Install `backup follow` as a service instead of a timer",
+    "flag.follow": "Install continuous backup (`backup follow`) instead of a timer; a guard already includes it",
     "flag.print": "Print the definition instead of installing it: systemd, cron, kubernetes, or secret for the Kubernetes Secret alone",
     "flag.remove": "Stop and remove the timer or service",
     "schedule.enabled": "Enabled {unit}. The next backup is at {at}.",

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 TEXTS: Final[dict[str, str]] = {
-    "help.backup follow": "运行持续备份：存储每一次变更，用于时间点恢复",
+    "help.backup follow": "只运行 guard 的持续备份，不含告警和修复",
     "example.backup follow": "balsadm backup follow --keep-changes 14d",
-    "flag.backup follow.every": "完整备份的间隔（默认取自集群文件，否则为 24h）",
+    "flag.backup follow.every": "全量备份的间隔（默认取自集群文件，否则为 24h）",
     "flag.max-lag": "目标最多可落后集群多久；未设置时为 1s（对象存储为 5s）",
     "flag.keep-changes": "可进行时间点恢复的时长；未设置时为 7d",
     "flag.restore.at": "恢复到该时间点；时间或修订版本在 BACKUP 所属的历史中查找",
@@ -31,7 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "timeline.reason-events": "集群的历史与已存储的不一致",
     "timeline.reason-reset": "集群缺少已存储的历史，可能丢失了数据",
     "follow.archiving": "从修订版本 {revision} 起保存所有变更，时间线 {timeline}。",
-    "follow.standby": "处于待命状态：{host} 正在归档此集群。它停止后由本进程接管。",
+    "follow.standby": "处于待命状态：{host} 正在备份此集群。它停止后由本进程接管。",
     "follow.replaced": "另一个进程已接管持续备份。",
     "follow.timeline-started": "已在修订版本 {revision} 开始时间线 {timeline}：{reason}。",
     "follow.timeline-diverged": "已在修订版本 {revision} 开始时间线 {timeline}：{reason}。集群被恢复、替换或丢失了数据。时间线 {previous} 结束于修订版本 {previous_revision}；`balsadm restore` 可用 --timeline {previous} 选择它。",
@@ -147,7 +147,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.time-without-backup": "已拒绝：时间线 {timeline} 没有可追溯到所请求时间的可用全量备份。{advice}",
     "problem.time-between-leases": "已拒绝：根据 Kubernetes 租约，所请求的时间介于修订版本 {revision} 和 {unsure} 之间，而所请求的键在此期间有变更。\n如需改用修订版本 {revision}：\n  {command}",
     "problem.revision-before-timeline": "已拒绝：时间线 {timeline} 在集群被恢复或替换后从修订版本 {first} 开始。其数据库包含修订版本 {revision}，但集群在该编号下可能曾有其他数据。{advice}",
-    "problem.target-incomplete": "已拒绝：{url} 缺少记录时间线 {timeline} 进度的文件。如果它是副本，请先完成复制。修订版本 {revision} 之后的数据将会丢失。{advice}",
+    "problem.target-incomplete": "已拒绝：{url} 缺少记录时间线 {timeline} 进度的文件。如果备份是迁移到这里的，请先传输其余文件。修订版本 {revision} 之后的数据将会丢失。{advice}",
     "problem.users-uncertain": "已拒绝：用户、角色或认证开关可能在所请求的恢复点前后发生过更改。键已存储，可连同备份 {other}（{time}）中的用户一起恢复。{advice}",
     "problem.users-not-stored": "已拒绝：没有全量备份包含所请求恢复点的用户、角色和认证开关。可以使用备份 {other}（{time}）中的这些设置恢复键；恢复后认证可能处于关闭状态。{advice}",
     "restore.lease-lists-unread": "无法读取 {name}。键不受影响，但没有关联键的租约可能不同。",
@@ -158,7 +158,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.restore-not-recorded": "无法在备份目标中记录新集群（{reason}）。在下一次备份之前，`latest` 仍指被替换的集群。备份目标恢复后请运行：",
     "timeline.reason-index": "raft 日志重新开始，通常是因为执行过恢复",
     "problem.changes-not-compared": "没有进行任何比对：{name} 之前的变更未全部存储，或该备份从未通过验证（balsadm backup verify --restore-test {name}）。",
-    "problem.changes-nothing-before": "没有进行任何比对：该时间线在 {name} 之前没有完整备份。请先再做一次备份。",
+    "problem.changes-nothing-before": "没有进行任何比对：该时间线在 {name} 之前没有全量备份。请先再做一次备份。",
     "problem.changes-not-stored": "没有进行任何比对：{name} 所在的时间线没有变更段。要存储变更：balsadm protect",
     "follow.in-copy": "第二个备份目标：{text}",
     "follow.ended-early": "已停止，尚未读取任何变更。",
