@@ -15,6 +15,7 @@ from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
+from balsad.balsadm.output.faults import fault_sentences, finding_from_json
 from balsad.balsadm.survey.table.situation import RECOVER, SituationId
 
 OUTAGES: Final = with_alerting(Alerting.OUTAGE) | {"unreachable", "no-answer", "no-login"}
@@ -32,7 +33,7 @@ def run_check(context: Context) -> CheckResult:
         return CheckResult(now=now, found=for_cluster(context, [failure]), is_blind=True)
     news, silent = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
     findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in news]
-    causes = [_to_alert(context, finding) for finding in findings if "cause" not in finding]
+    causes = [_to_alert(context, finding, findings) for finding in findings if "cause" not in finding]
     sources = report["result"].get("unread", ())
     # A guard without ssh never reads the other hosts, which must not keep the alerts about its own open.
     unread = {source["source"] for source in sources} - {RESOURCES}
@@ -53,13 +54,16 @@ def finding_keys(result: CheckResult) -> frozenset[Key]:
     return result.symptoms | {alert.key for alert in result.found}
 
 
-def _to_alert(context: Context, finding: Mapping[str, Any]) -> Alert:
+def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Mapping[str, Any]]) -> Alert:
     id, about = alert_key(finding["id"], finding["about"])
     remedy = finding["remedy"]
     if id == "wrong-password":  # `doctor` cannot know that it is a guard's saved password.
         remedy = remedy_for(id, context.session.connection.user_name)
     elif finding["facts"].get("situation", {}).get("id") == SituationId.MAJORITY_ABSENT:
         remedy = RECOVER  # This host may be cut off, and `--gone` would then split the cluster. `recover` asks.
+    details = [context.text("guard.local-view")] if id in OUTAGES else []
+    if id not in with_alerting(Alerting.WITH_PREFIXES):  # its details are measured once, and then kept
+        details += fault_sentences(context.text, finding_from_json(finding, others).symptoms)
     return Alert(
         id=id,
         about=about,
@@ -68,7 +72,7 @@ def _to_alert(context: Context, finding: Mapping[str, Any]) -> Alert:
         remedy=remedy,
         otherwise=finding.get("otherwise", ""),
         facts=finding["facts"],
-        details=[context.text("guard.local-view")] if id in OUTAGES else (),
+        details=details,
     )
 
 

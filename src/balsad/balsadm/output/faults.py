@@ -26,6 +26,16 @@ def evidence_of(finding: Finding) -> dict[str, Any]:
     return {**evidence, "reason": without_time(str(evidence.get("reason", "")))}
 
 
+def finding_from_json(fields: Mapping[str, Any], others: Iterable[Mapping[str, Any]] = ()) -> Finding:
+    """A finding of a command's JSON output, with those of the `others` that are its symptoms."""
+    as_cause = {"id": fields["id"], "about": fields["about"]}
+    return Finding(
+        **{name: fields[name] for name in ("id", "about", "severity", "remedy", "facts")},
+        otherwise=fields.get("otherwise", ""),
+        symptoms=tuple(finding_from_json(other) for other in others if other.get("cause") == as_cause),
+    )
+
+
 def fault_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[str]:
     """Yield one text for each cause, without advice. Members that are in different states may share a cause."""
 

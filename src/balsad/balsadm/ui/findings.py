@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsad.balsadm.ui.layout import findings, notice, sub, titled
+from balsad.balsadm.ui.layout import finding_items, findings, notice, sub, titled
 from balsad.balsadm.ui.markup import join, tag
 from balsad.balsadm.ui.visit import SOON_S, Page, Visit
 
@@ -20,7 +20,7 @@ async def page(visit: Visit) -> Page:
         none = notice(texts(f"problem.{checked.failure.id}", **checked.failure.facts), "bad")
     return titled(
         title,
-        sub(texts("ui.findings.count", count=len(checked.findings))) if checked.findings else none,
+        sub(texts("ui.findings.count", count=len(finding_items(texts, checked)))) if checked.findings else none,
         findings(texts, checked),
         join(tag("h2", texts("guard.did")), tag("ul", [tag("li", line) for line in actions])) if actions else None,
         renew_s=30,

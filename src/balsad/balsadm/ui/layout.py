@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.base.finding import Finding as Fault
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.output.faults import fault_sentences
+from balsad.balsadm.output.faults import advised_sentences, fault_sentences, finding_from_json
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, sentence, tag
-from balsad.balsadm.ui.visit import SOON_S, Checked, Finding, Opened, Page, Visit
+from balsad.balsadm.ui.visit import SOON_S, Checked, Opened, Page, Visit
 
 POLICY: Final = (
     "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
@@ -119,22 +119,25 @@ def table(texts: Texts, columns: Sequence[str], rows: Iterable[Sequence[Child]],
     return tag("div", whole_table, class_="wide", role="region", aria_label=label, tabindex="0")
 
 
-def finding(texts: Texts, one: Finding, symptoms: Sequence[Finding] = ()) -> Markup:
-    severity = one["severity"] if one["severity"] in ("error", "warning", "info") else "warning"
-    own_symptoms = [
-        Fault(id=symptom["id"], about=symptom["about"], facts=symptom["facts"], remedy="")
-        for symptom in symptoms
-        if symptom["cause"] == {"id": one["id"], "about": one["about"]}
-    ]
+def finding_items(texts: Texts, checked: Checked) -> list[Markup]:
+    """The findings, worst first. Members with the same fault share an item, as in `balsadm doctor`."""
+    order = {"error": 0, "warning": 1}
+    causes = [finding_from_json(fields, checked.symptoms) for fields in checked.findings]
+    causes.sort(key=lambda cause: order.get(cause.severity, 2))
+    return [_finding_item(texts, group, text) for group, text in advised_sentences(texts, causes)]
+
+
+def _finding_item(texts: Texts, group: Sequence[Finding], text: str) -> Markup:
+    first = group[0]
+    severity = first.severity if first.severity in ("error", "warning", "info") else "warning"
+    remarks = [texts.otherwise(first.facts, f"`{first.otherwise}`")] if first.otherwise else []
+    remarks += fault_sentences(texts, first.symptoms)
     return tag(
         "li",
         tag("span", texts(f"ui.severity.{severity}"), class_="severity"),
-        tag("p", sentence(texts.finding(one["id"], one["about"], one["facts"]))),
-        tag("code", one["remedy"]) if one["remedy"] else None,
-        tag("p", sentence(texts.otherwise(one["facts"], f"`{one['otherwise']}`")), class_="otherwise")
-        if one.get("otherwise")
-        else None,
-        [tag("p", sentence(text), class_="otherwise") for text in fault_sentences(texts, own_symptoms)],
+        tag("p", sentence(text)),
+        [tag("code", remedy) for remedy in dict.fromkeys(str(finding.remedy) for finding in group) if remedy],
+        [tag("p", sentence(remark), class_="otherwise") for remark in remarks],
         class_=f"finding {severity}",
     )
 
@@ -202,12 +205,9 @@ def past(visit: Visit, opened: Opened | None, path: str, **places: bytes) -> Chi
 
 def findings(texts: Texts, checked: Checked, shown: int | None = None) -> Child:
     """The findings, worst first, and the sources that could not be read."""
-    order = {"error": 0, "warning": 1}
-    listed = sorted(checked.findings, key=lambda fields: order.get(str(fields["severity"]), 2))[:shown]
+    listed = finding_items(texts, checked)[:shown]
     return join(
-        tag("ul", [finding(texts, fields, checked.symptoms) for fields in listed], class_="findings")
-        if listed
-        else None,
+        tag("ul", listed, class_="findings") if listed else None,
         [
             sub(texts("doctor.unread", source=texts(f"source.{source}"), about=about, reason=why))
             for source, about, why in checked.unread

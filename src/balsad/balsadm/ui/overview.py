@@ -18,7 +18,7 @@ from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status,
 from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
 from balsad.balsadm.texts import Texts
-from balsad.balsadm.ui.layout import card, clock, day_and_time, findings, grouped, notice, sub, table
+from balsad.balsadm.ui.layout import card, clock, day_and_time, finding_items, findings, grouped, notice, sub, table
 from balsad.balsadm.ui.markup import Child, Markup, join, sentence, tag
 from balsad.balsadm.ui.visit import SOON_S, Checked, Page, Visit
 from balsad.errors import PermissionDeniedError, RequestError
@@ -104,7 +104,7 @@ def _findings(visit: Visit, checked: Checked | None) -> Child:
         return None
     if checked is None:
         return sub(texts("ui.findings.looking"))
-    more = len(checked.findings) - FINDINGS_SHOWN
+    more = len(finding_items(texts, checked)) - FINDINGS_SHOWN
     unread = ", ".join(dict.fromkeys(texts(f"source.{source}") for source, _, _ in checked.unread))
     return join(
         findings(texts, checked, FINDINGS_SHOWN),

@@ -4,10 +4,12 @@ import socket
 
 import pytest
 
+from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.guard import actions, checks
 from balsad.balsadm.guard.history import Timings
 from balsad.balsadm.guard.journal import Result
 from tests.kit.balsadm.guard_process import guard_context
+from tests.kit.balsadm.scenes import site
 
 
 @pytest.fixture
@@ -46,3 +48,13 @@ def test_a_possible_loss_cancels_only_a_repair_that_has_not_begun(context, monke
 
     with socket.socket() as lock:
         assert guard._run_command(("recover", *command.split()), lock).result is expected
+
+
+def test_an_alert_describes_the_members_as_the_commands_do(context, monkeypatch):
+    context.output.record(*diagnose(site("up", "empty", "empty"), ("no-leader", "member-down")))
+    monkeypatch.setattr(checks, "run_balsadm", lambda *_, **__: {"findings": context.output.findings, "result": {}})
+
+    (alert,) = checks.run_check(context).found
+
+    assert alert.key == ("no-leader", "")
+    assert alert.details[-1].startswith("m2 and m3 are stopped.")
