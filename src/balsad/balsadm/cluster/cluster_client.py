@@ -31,7 +31,7 @@ from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
 from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Texts
 from balsad.client.client import Client
 from balsad.client.kv import compare, delete_request
@@ -58,7 +58,7 @@ class BlockingClient:
         self.client = client
         self.loop = loop
         self.timeout_s = timeout_s
-        self.output: Output | None = None
+        self.output: Reporter | None = None
         """Where waits are announced."""
         self._errors: dict[str, Problem] = {}
         """Why endpoints did not respond to the last `memberships`."""

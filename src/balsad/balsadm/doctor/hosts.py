@@ -32,13 +32,13 @@ from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, 
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, MemberFacts, Unread
 from balsad.balsadm.survey.readings.host import HostAccess
 
 
-def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Output, *, is_requested: bool) -> Facts:
+def with_host_findings(facts: Facts, visits: Mapping[str, Visit], output: Reporter, *, is_requested: bool) -> Facts:
     """Add what would block a repair on each host. `is_requested` says that the operator has named this check."""
 
     def check(member: MemberFacts) -> list[Finding | Unread]:
@@ -64,7 +64,7 @@ class _HostCheck:
     facts: Facts
     member: MemberFacts
     installation: Installation
-    output: Output
+    output: Reporter
     expects_repairs: bool
 
     def run(self) -> list[Finding | Unread]:
@@ -140,7 +140,7 @@ def _check_repairable(
     member: MemberFacts,
     members: Sequence[MemberFacts],
     endpoints: Sequence[str],
-    output: Output,
+    output: Reporter,
 ) -> None:
     """Run the checks that replacing this member would run. Raises Problem."""
     host = installation.require_control(Task.REPLACE_MEMBER)
@@ -158,7 +158,7 @@ def _check_repairable(
     require_rejoins(installation, {}, endpoints)
 
 
-def _finding(name: str, problem: Problem, output: Output) -> Finding:
+def _finding(name: str, problem: Problem, output: Reporter) -> Finding:
     """Convert a repair's refusal to a finding, with the refusal's command as the remedy."""
     reason = output.text(f"problem.{problem.id}", **problem.facts)
     remedy = str(problem.facts.get("command", ""))

@@ -44,7 +44,7 @@ def refuse_different_keys(sources: Sources, cluster: ClusterClient) -> None:
         raise Problem("keys-differ", code=REFUSED, name=sources.session.connection.label)
     refuse_unhashed_member(facts)
     for name, unknown in facts.unknown_hashes.items():
-        sources.output.note("rebuild.keys-uncompared", member=name, reason=unknown.reason)
+        sources.output.add_note("rebuild.keys-uncompared", member=name, reason=unknown.reason)
 
 
 def refuse_unhashed_member(facts: Facts) -> None:

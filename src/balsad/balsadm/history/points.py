@@ -112,7 +112,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         nonlocal is_resolved
         source.readable_key = readable_key
         point, is_resolved = _resolve_time(source, own, at), True
-        sources.output.note("past.moment", time=_local(at), revision=point.revision)
+        sources.output.add_note("past.moment", time=_local(at), revision=point.revision)
         if readable_key and point.stored is source.history.current and source.is_continued():
             with ignored("compacted"):
                 record_delivery(sources.output, source.history, point)
@@ -125,7 +125,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         revision = _by_leases(sources, when, at, about) if readable_key and not is_resolved else 0
         if not revision:
             raise
-        sources.output.note("past.moment", time=_local(at), revision=revision)
+        sources.output.add_note("past.moment", time=_local(at), revision=revision)
         sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
         return session.call(LiveState.at(session.client, about, revision))
 
@@ -154,7 +154,7 @@ def _by_leases(sources: Sources, when: str, at: datetime, about: bytes) -> int:
         if problem.id != "not-permitted":
             raise
         if about.startswith(f"{root}/".encode()):
-            sources.output.note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
+            sources.output.add_note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
         return 0
     # A custom resource is found through its definition, and may then be anywhere.
     prefix = f"{root}/".encode() if about.startswith(f"{root}/{DEFINITIONS}".encode()) else about
@@ -189,9 +189,9 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
             try:
                 path = files.enter_context(db_of_data_dir(path))
                 if count:
-                    sources.output.note("past.log-applied", count=count)
+                    sources.output.add_note("past.log-applied", count=count)
             except Problem as problem:
-                sources.output.note("past.log-ahead", path=path)
+                sources.output.add_note("past.log-ahead", path=path)
                 defect = problem
                 if problem.id == "does-not-restore":
                     path = files.enter_context(readable_part(path))
@@ -249,7 +249,7 @@ def search_segments(sources: Sources, search: Callable[[StoredChanges], T]) -> T
         return None
     for url, unread in targets.problems.items():
         reason = sources.output.text.reason(unread.id, unread.facts)
-        sources.output.note("finding.target-not-considered", url=url, reason=reason)
+        sources.output.add_note("finding.target-not-considered", url=url, reason=reason)
     newest, problems = newest_target(targets.readable), dict(targets.problems)
     current = [
         target
@@ -293,7 +293,7 @@ def _report_missing(sources: Sources, changes: StoredChanges, about: bytes, firs
         return
     oldest_live = sources.session.call(first_revision(sources.session.client, about, last + 1))
     for gap in changes.missing(first, oldest_live - 1):
-        sources.output.note("past.changes-missing", first=gap.first, last=gap.last)
+        sources.output.add_note("past.changes-missing", first=gap.first, last=gap.last)
 
 
 def with_stored_deletions(
@@ -314,7 +314,7 @@ def with_stored_deletions(
             within, ended_ms = history.deletions(prefix, lambda: time.monotonic() > deadline)
             archived.update(within)
             if ended_ms:
-                sources.output.note("past.looked-back", time=time_text(ended_ms))
+                sources.output.add_note("past.looked-back", time=time_text(ended_ms))
                 break
         others = [other for other in archived if not any(own.first <= other.first <= own.last for own in found)]
         deletions[:] = merge_deletions([*found, *others])[:limit]
@@ -327,7 +327,7 @@ def with_stored_deletions(
     try:
         search_segments(sources, search)
     except Problem as problem:
-        sources.output.note(f"problem.{problem.id}", **problem.facts)
+        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
     return [replace(deletion, time_ms=times.get(deletion.first, deletion.time_ms)) for deletion in deletions]
 
 
@@ -346,7 +346,7 @@ def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision
                 older = history.versions(key, before, limit - len(versions), lambda: time.monotonic() > deadline)
                 versions.extend(older.versions)
                 if older.ended_ms:
-                    sources.output.note("past.looked-back", time=time_text(older.ended_ms))
+                    sources.output.add_note("past.looked-back", time=time_text(older.ended_ms))
             times.update(history.times([version.revision for version in versions if version.revision not in times]))
         first = versions[-1].revision if len(versions) >= limit else 1
         _report_missing(sources, changes, key, first, found[-1].revision - 1 if found else revision)
@@ -354,5 +354,5 @@ def with_stored(sources: Sources, key: bytes, found: Sequence[Version], revision
     try:
         search_segments(sources, search)
     except Problem as problem:
-        sources.output.note(f"problem.{problem.id}", **problem.facts)
+        sources.output.add_note(f"problem.{problem.id}", **problem.facts)
     return [replace(version, time_ms=times.get(version.revision, version.time_ms)) for version in versions]

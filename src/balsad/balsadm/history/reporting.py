@@ -13,7 +13,7 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 )
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 def time_text(time_ms: int, *, exact: bool = False) -> str:
@@ -23,7 +23,7 @@ def time_text(time_ms: int, *, exact: bool = False) -> str:
     return format_local_time(time_ms / 1000) if time_ms else ""
 
 
-def record_request(output: Output, request: Request) -> None:
+def record_request(output: Reporter, request: Request) -> None:
     """Add the requested point to the JSON output, which then has it after a refusal too."""
     time = "" if request.time_ms is None else time_text(request.time_ms, exact=True)
     fields = {"backup": request.backup, "revision": request.revision, "time": time}
@@ -31,14 +31,14 @@ def record_request(output: Output, request: Request) -> None:
     output.result["requested"] = {name: value for name, value in fields.items() if value}
 
 
-def record_delivery(output: Output, history: ClusterHistory, point: ExactPoint) -> None:
+def record_delivery(output: Reporter, history: ClusterHistory, point: ExactPoint) -> None:
     fields = {"timeline": point.stored.label, "revision": point.revision, "backup": point.chain.users_base.name}
     if point.time_ms:
         fields["time"] = time_text(point.time_ms, exact=True)
     output.result["delivered"] = {**fields, "evidence": str(point.evidence), "target": redact(history.url)}
 
 
-def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
+def describe_point(output: Reporter, request: Request, point: ExactPoint) -> str:
     """For the plan of a restore."""
     if request.time_ms is not None:
         requested = format_local_time(request.time_ms / 1000)
@@ -49,50 +49,50 @@ def describe_point(output: Output, request: Request, point: ExactPoint) -> str:
     return output.text("restore.source", request=requested, revision=point.revision, timeline=point.stored.label)
 
 
-def report_point(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
+def report_point(output: Reporter, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
     """Say what will be restored, and which stored changes come after it."""
     record_delivery(output, history, point)
     if len(history.timelines) > 1 and point.stored is history.current:
         output.note_detail("restore.timeline-current", timeline=point.stored.label)
     elif len(history.timelines) > 1:
-        output.note("restore.timeline-earlier", timeline=point.stored.label)
+        output.add_note("restore.timeline-earlier", timeline=point.stored.label)
     if request.time_ms is not None:
         output.note_detail(
             f"restore.evidence-{point.evidence}", time=time_text(request.time_ms), revision=point.revision
         )
     elif point.time_ms:
         text_id = "restore.moment" if output.shows_details or request.revision else "restore.moment-brief"
-        output.note(text_id, revision=point.revision, time=time_text(point.time_ms))
+        output.add_note(text_id, revision=point.revision, time=time_text(point.time_ms))
     else:
-        output.note("restore.moment-timeless", revision=point.revision)
+        output.add_note("restore.moment-timeless", revision=point.revision)
     report_choice(output, history, request, point)
     end = furthest(point.stored)
     if end is not None and point.revision < end.revision:
-        note = output.note if request.time_ms is None else output.note_detail  # the operator has chosen that time
+        note = output.add_note if request.time_ms is None else output.note_detail  # the operator has chosen that time
         note("restore.moment-after", first=point.revision + 1, last=end.revision, time=time_text(end.time_ms))
         if request.backup and not request.revision and request.time_ms is None:
-            output.note("restore.moment-named")
+            output.add_note("restore.moment-named")
     elif point.revision < point.stored.reached:
-        output.note("restore.loss-accepted", first=point.revision + 1, last=point.stored.reached)
+        output.add_note("restore.loss-accepted", first=point.revision + 1, last=point.stored.reached)
     elif point.evidence is Evidence.END:
         output.note_detail("restore.moment-newest")
 
 
-def report_choice(output: Output, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
+def report_choice(output: Reporter, history: ClusterHistory, request: Request, point: ExactPoint) -> None:
     """Explain a backup or a timeline that the user may not expect."""
     stored, base, current = point.stored, point.chain.base, history.timelines[-1]
     if any(backup.name == base.name and backup.state == "failed" for backup in stored.backups):
-        output.note("restore.backup-failed-verification", name=base.name)
+        output.add_note("restore.backup-failed-verification", name=base.name)
     if point.evidence is not Evidence.END or request.timeline:
         return
     if stored is not current:
         is_restored = current.timeline.is_restored
-        output.note(
+        output.add_note(
             "restore.timeline-restored" if is_restored else "restore.empty-timeline-skipped", timeline=current.label
         )
     elif not stored.backups[0].is_usable:
-        output.note("restore.other-base", name=stored.backups[0].name, other=base.name)
+        output.add_note("restore.other-base", name=stored.backups[0].name, other=base.name)
     previous = last_stored(history.timelines[: history.timelines.index(stored)])
     if previous is not None and point.revision < previous.revision:
         fields = {"previous": previous.stored.label, "previous_revision": previous.revision}
-        output.note("restore.earlier-timeline-longer", timeline=stored.label, **fields)
+        output.add_note("restore.earlier-timeline-longer", timeline=stored.label, **fields)

@@ -45,7 +45,7 @@ from balsad.balsadm.history.reporting import describe_point, record_request, rep
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
 from balsad.balsadm.history.target_choice import from_best_target
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import open_db
 
@@ -64,7 +64,7 @@ class Sources:
 
     session: ClusterSession
     backups: BackupSettings
-    output: Output
+    output: Reporter
     command_for: Callable[[RestorePoint | int, str, str], str]
     """The command that names a point or a live revision, in place of the text by which the user requested another.
 
@@ -247,7 +247,7 @@ class BackupSource:
                 except Problem as problem:
                     if problem.id not in DAMAGED_BACKUP or request.backup == base:
                         raise
-                    output.note(f"problem.{problem.id}", **problem.facts)
+                    output.add_note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
             if request.needs_users:
                 self._correct_leases(request, point, built.unknown_leases, path)
@@ -261,7 +261,7 @@ class BackupSource:
         if is_backup and request.backup and request.time_ms is None:
             return
         output, store = self.sources.output, self.store_of(point.stored)
-        stored_lists = read_lists(store, point, lambda name: output.note("restore.lease-lists-unread", name=name))
+        stored_lists = read_lists(store, point, lambda name: output.add_note("restore.lease-lists-unread", name=name))
         lists = nearest_lists(stored_lists, point.chain, request.time_ms)
         if is_backup and lists.before is None:
             return
@@ -269,7 +269,7 @@ class BackupSource:
         if missing := unknown - ttls.keys():
             ttls |= find_ttls(self.archive, store, point, self.sources.backups.identities(), missing, f"{path}.leases")
         if removed := correct_leases(path, point.chain, lists, ttls):
-            output.note("restore.leases-ended", count=removed)
+            output.add_note("restore.leases-ended", count=removed)
         if len(ttls) < len(unknown):
             output.find("lease-ttls-unknown", count=len(unknown) - len(ttls), seconds=UNKNOWN_TTL_S)
 
@@ -288,7 +288,7 @@ class BackupSource:
 
     def _recover(self, problem: SegmentGoneError | SegmentDamagedError, reloads: int) -> int:
         if isinstance(problem, SegmentDamagedError):
-            self.sources.output.note(f"problem.{problem.id}", **problem.facts)
+            self.sources.output.add_note(f"problem.{problem.id}", **problem.facts)
             self._exclude([], [problem.segment])
             return reloads
         if reloads == _RELOADS_MAX:
@@ -420,7 +420,7 @@ def report_log_beside(sources: Sources, db_file: str) -> None:
     """Warn if a db file was picked out of a data dir whose WAL has later writes."""
     member, count = log_beside(db_file)
     if count:
-        sources.output.note("past.log-left-out", count=count, path=member)
+        sources.output.add_note("past.log-left-out", count=count, path=member)
 
 
 @contextmanager

@@ -23,7 +23,7 @@ from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.snapshot_file import may_be_snapshot, opened_snapshot
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _HEAD_BYTES: Final = 512
 _PIECE_BYTES: Final = 16 << 20
@@ -64,7 +64,7 @@ def list_snapshots(target: Target, items: Iterable[Item]) -> list[StoredSnapshot
     return [StoredSnapshot(target, item) for item in found]
 
 
-def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Output) -> StoredSnapshot:
+def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Reporter) -> StoredSnapshot:
     """The last modified one, except for archives of other files, such as certificates, that a job stores beside them.
 
     An archive without a snapshot does count if the one before it in its series has one: then the job has begun to fail.
@@ -76,7 +76,7 @@ def newest_snapshot(snapshots: Sequence[StoredSnapshot], output: Output) -> Stor
     return snapshots[0] if len(series) == 1 else next(candidates, snapshots[0])
 
 
-def _is_other_archive(snapshot: StoredSnapshot, output: Output) -> bool:
+def _is_other_archive(snapshot: StoredSnapshot, output: Reporter) -> bool:
     if not _ARCHIVE.search(snapshot.item.name):
         return False
     with local_file(snapshot, output) as path:
@@ -126,7 +126,7 @@ def _find(target: Target, name: str) -> StoredSnapshot | None:
 
 
 @contextmanager
-def local_file(snapshot: StoredSnapshot, output: Output) -> Iterator[str]:
+def local_file(snapshot: StoredSnapshot, output: Reporter) -> Iterator[str]:
     """The snapshot as a file of this machine. Messages about it name its URL."""
     target, item = snapshot.target, snapshot.item
     if isinstance(target, DirectoryTarget):

@@ -24,10 +24,11 @@ from balsad.balsadm.backup.restore_points.by_revision import furthest
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, Refusal, Request, RestorePoint
 from balsad.balsadm.backup.restore_points.recency import counterpart, is_abandoned
 from balsad.balsadm.backup.restore_points.resolver import latest_timeline, resolve
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 T = TypeVar("T")
 _END_UNKNOWN: Final = (
@@ -48,7 +49,7 @@ class _Candidate:
 
 def from_best_target(
     settings: BackupSettings,
-    output: Output,
+    output: Reporter,
     targets: Targets,
     request: Request,
     use: Callable[[TargetHistory, Request], T],
@@ -163,7 +164,7 @@ def _outcome(target: TargetHistory, request: Request) -> RestorePoint | Problem:
 # ---- what the user is told
 
 
-def _best_refusal(output: Output, candidates: Sequence[_Candidate], problems: dict[str, Problem]) -> Problem:
+def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: dict[str, Problem]) -> Problem:
     """The refusal that loses least. The other targets are mentioned with their own reasons."""
     tried = [problems[own.target.url] for own in candidates if not own.is_outdated]
     best = max(tried, key=_offered_revision)
@@ -185,7 +186,7 @@ def _best_refusal(output: Output, candidates: Sequence[_Candidate], problems: di
     return best
 
 
-def _mention_other_points(output: Output, url: str) -> None:
+def _mention_other_points(output: Reporter, url: str) -> None:
     command = output.advice(command_line("balsadm", "backup", "list", "--target", url))
     output.note_once("restore.target-older", url=url, command=command)
 
@@ -220,7 +221,7 @@ def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
     return refusal
 
 
-def _report_unknown_ends(output: Output, targets: Targets) -> None:
+def _report_unknown_ends(output: Reporter, targets: Targets) -> None:
     problems = dict(targets.problems)
     for target in targets.readable if len(targets.readable) > 1 else ():
         if isinstance(outcome := _outcome(target, Request()), Problem) and outcome.id in _END_UNKNOWN:
@@ -228,11 +229,13 @@ def _report_unknown_ends(output: Output, targets: Targets) -> None:
     for url, problem in problems.items():
         reason = output.text.reason(problem.id, problem.facts)
         output.note_once("finding.target-not-considered", url=url, reason=reason)
-        with output.muted_text():  # Standard output may be a key's value.
-            output.find("target-not-considered", url=url, cause=problem.id, reason=reason)
+        facts = {"url": url, "cause": problem.id, "reason": reason}
+        output.record(Finding(id="target-not-considered", remedy="", facts=facts))  # standard output may be a value
 
 
-def report_target(settings: BackupSettings, output: Output, used: TargetHistory, problems: dict[str, Problem]) -> None:
+def report_target(
+    settings: BackupSettings, output: Reporter, used: TargetHistory, problems: dict[str, Problem]
+) -> None:
     """Say which of two targets is used, and why if that is not the first."""
     first = redact(settings.text("target"))
     if settings.for_copy() is None:

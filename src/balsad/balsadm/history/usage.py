@@ -15,6 +15,7 @@ from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan, is_too_large
 from balsad.balsadm.history.descent import Descent, Subtree, descend
 from balsad.balsadm.history.objects import kind_name
+from balsad.balsadm.texts import Note
 from balsad.client.encoding import decode
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import KeyValue
@@ -233,17 +234,20 @@ def describe(texts: Texts, usage: Usage, count: int = 3) -> str:
     largest = [f"{label(texts, part.prefix)} ({humanize_bytes(part.size)})" for part in usage.largest(count)]
     text = texts("du.largest", prefixes=", ".join(largest) or "-")
     if usage.responsible is not None:
-        text += " " + describe_responsible(texts, usage.responsible, sum(part.size for part in usage.largest()))
+        total = sum(part.size for part in usage.largest())
+        text += " " + describe_responsible(texts, usage.responsible, total).written(texts)
     if growing := describe_growth(texts, usage, count):
         text += f" {growing}"
     return text if usage.is_complete else f"{text} {texts('du.partial')}"
 
 
-def describe_responsible(texts: Texts, tree: Subtree, total: int) -> str:
+def describe_responsible(texts: Texts, tree: Subtree, total: int) -> Note:
     fields = {"keys": tree.keys, "size": humanize_bytes(tree.size), "share": 100 * tree.size // total}
     if kind := kind_name(tree.kind_directory).encode():
-        return texts("space.responsible-kind", kind=label(texts, kind), prefix=label(texts, tree.prefix), **fields)
-    return texts("space.responsible", prefix=label(texts, tree.prefix), **fields)
+        return Note(
+            "space.responsible-kind", {"kind": label(texts, kind), "prefix": label(texts, tree.prefix), **fields}
+        )
+    return Note("space.responsible", {"prefix": label(texts, tree.prefix), **fields})
 
 
 def describe_growth(texts: Texts, usage: Usage, count: int = 3) -> str:

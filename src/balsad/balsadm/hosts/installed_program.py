@@ -18,14 +18,14 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.hosts.transport.machine import machine_of
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 class ProgramTooOld(Problem):
     """A member's program cannot open the data that it would get."""
 
 
-def check_installed_program(output: Output, host: MemberHost, running: str = "") -> Release | None:
+def check_installed_program(output: Reporter, host: MemberHost, running: str = "") -> Release | None:
     """The etcd release that the member will be after a restart; None for balsad and for an unknown program.
 
     `running` is the version that the member reports. For one that does not respond, its process's program is asked.

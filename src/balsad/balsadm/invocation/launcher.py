@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from functools import partial
 from typing import TypeAlias
 
@@ -14,13 +14,15 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.survey_cache import HostSurveys
 from balsad.balsadm.invocation.context import Context, Done
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.host_lock import Owner
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.survey.logs.member_log import report_member
+from balsad.balsadm.output.printer import Output
+from balsad.balsadm.survey.logs.member_log import describe_diagnoses, diagnose_member
 
 ClaimFactory: TypeAlias = Callable[[Context, str, Sequence[Owner]], TargetClaim]
 """Makes the claim that suspends the guards. See `Runner.make_claim`."""
@@ -64,7 +66,7 @@ class Launcher:
             confirm=context.confirm,
             make_claim=partial(self.make_claim, context),
             observe_s=_observe_s(context.flag("observe")),
-            report_member=partial(report_member, context.output),
+            report_member=partial(_report_member, context.output),
             host_surveys=None if self.survey is None else self.survey.host_surveys,
         )
 
@@ -101,3 +103,10 @@ def _observe_s(text: str) -> float | None:
     if not text:
         return None
     return 0.0 if text in ("0", "0s") else parse_duration(text)
+
+
+def _report_member(output: Output, host: MemberHost) -> dict[str, object]:
+    """Print the diagnosis of a member for which an operation has waited in vain. Returns it for the JSON output."""
+    diagnosis = diagnose_member(host, output.text)
+    output.show_failure(describe_diagnoses([diagnosis], has_way_out=False))
+    return asdict(diagnosis)

@@ -54,7 +54,7 @@ def report_responsible(output: Output, tree: Subtree | None, total: int) -> None
 def _report_prefix(output: Output, tree: Subtree, total: int) -> None:
     kind = kind_name(tree.kind_directory)
     output.result["responsible"] = {"prefix": tree.prefix, "kind": kind, "keys": tree.keys, "size": tree.size}
-    output.line(describe_responsible(output.text, tree, total))
+    output.add_situation(describe_responsible(output.text, tree, total))
 
 
 def report_contents(

@@ -103,4 +103,4 @@ def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
         try:
             write_record(host, record)
         except Problem as problem:
-            output.note("copy.unrecorded", host=host.place, reason=output.text.reason(problem.id, problem.facts))
+            output.add_note("copy.unrecorded", host=host.place, reason=output.text.reason(problem.id, problem.facts))

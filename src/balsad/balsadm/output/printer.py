@@ -22,6 +22,7 @@ from balsad.balsadm.output.failure import alternatives, way_out
 from balsad.balsadm.output.progress import CLEAR_LINE, ProgressMeter
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report, Steps, Table
+from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.texts.commands import commands_in
@@ -45,6 +46,8 @@ class _Page:
 
     plan: list[Item] = field(default_factory=list)
     cost: list[Item] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+    """Those of the plan. They follow its cost, on standard error."""
     next_steps: list[NextStep | Finding] = field(default_factory=list)
     later_steps: list[NextStep | Finding] = field(default_factory=list)
     """What a finished repair has left to do. It follows the way out of a fault that remains."""
@@ -116,6 +119,25 @@ class Output:
             if (typed := self.as_typed(step)) not in (*page.next_steps, *page.later_steps):
                 _add_step(page.later_steps if can_wait else page.next_steps, typed)
 
+    def add_situation(self, *items: Item) -> None:
+        self.show(Report(situation=items))
+
+    def add_plan(self, *items: Item) -> None:
+        self.show(Report(plan=items))
+
+    def add_cost(self, *items: Item) -> None:
+        self.show(Report(cost=items))
+
+    def add_result(self, *items: Item) -> None:
+        self.show(Report(result=items))
+
+    def add_note(self, text_id: str, /, **facts: object) -> None:
+        """Add a message that the JSON object lacks. That of a plan waits for the cost, right above the question."""
+        if self._findings_go_to != "cost" or self.format == "json":
+            self.note(text_id, **facts)
+        elif (note := Note(text_id, facts)) not in self._page.notes:
+            self._page.notes.append(note)
+
     def show_plan(self, steps: Sequence[str]) -> None:
         """Print the plan with these steps, and then what it costs."""
         if self.format == "json":
@@ -126,7 +148,12 @@ class Output:
             listed, page.repeats_steps = [Brief(Indented(Note("plan.same-steps", {}))), Detail(Steps(steps))], False
         self._print_part("plan", [*page.plan, *listed])
         self._print_part("cost", page.cost)
-        page.plan, page.cost = [], []
+        if page.notes:
+            self._log_part("cost", page.notes)
+        page.plan, page.cost, page.notes = [], [], []
+
+    def step_progress(self, count: int) -> StepProgress:
+        return StepProgress(self, count)
 
     def outline_plan(self, outline: object) -> None:
         """Tell what the next plan does, apart from its member. Steps like the last plan's are not listed again."""
@@ -201,15 +228,15 @@ class Output:
             self.say(text_id, **facts)
 
     def note_detail(self, text_id: str, /, **facts: object) -> None:
-        """`note` for evidence, which the brief output leaves out."""
+        """`add_note` for evidence, which the brief output leaves out."""
         if self.shows_details:
-            self.note(text_id, **facts)
+            self.add_note(text_id, **facts)
 
     def note_once(self, text_id: str, /, **facts: object) -> None:
-        """`note`, unless this command has already said the same."""
+        """`add_note`, unless this command has already said the same."""
         if not self._is_muted and (note := Note(text_id, facts)) not in self._page.said:
             self._page.said.append(note)
-            self.note(text_id, **facts)
+            self.add_note(text_id, **facts)
 
     def say(self, text_id: str, /, **facts: object) -> None:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""

@@ -5,9 +5,12 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING
 
-from balsad.balsadm.output.printer import Output
 from balsad.balsadm.texts import Note
+
+if TYPE_CHECKING:
+    from balsad.balsadm.output.printer import Output
 
 
 class StepProgress:

@@ -9,7 +9,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.configuration.settings import BackupSettings
@@ -22,7 +22,7 @@ class Sources(Protocol):
     def session(self) -> ClusterSession: ...
 
     @property
-    def output(self) -> Output: ...
+    def output(self) -> Reporter: ...
 
     @property
     def backups(self) -> BackupSettings: ...
@@ -33,7 +33,7 @@ class PlainSources:
     """The sources of a planner, which has no flags. Its backups are those of the cluster file."""
 
     session: ClusterSession
-    output: Output
+    output: Reporter
 
     @property
     def backups(self) -> BackupSettings:

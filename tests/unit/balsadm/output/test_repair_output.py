@@ -154,3 +154,19 @@ def test_other_commands_are_suggested_for_pods_too(command):
 )
 def test_the_cluster_is_selected_only_where_balsadm_is_the_program(command, selected):
     assert NextCommand(command).for_cluster(["-C", "prod"]) == selected
+
+
+@pytest.mark.parametrize("is_refused", [False, True])
+def test_the_note_of_a_planner_follows_the_cost_and_survives_a_refusal(is_refused):
+    output, lines, _ = recording()
+    with output.findings_as("cost"):
+        output.add_note("problem.tool", text="note")
+        output.add_cost("cost")
+        output.add_plan("plan")
+    assert lines == []
+
+    if is_refused:
+        output.show_failure(["refusal"])
+    output.finish()
+
+    assert list(filter(None, lines)) == (["cost", "note", "refusal"] if is_refused else ["plan", "cost", "note"])

@@ -19,7 +19,7 @@ from balsad.balsadm.texts.en import TEXTS
 PREFIXES = {
     **dict.fromkeys(("Problem", "os_errors_as", "unknown"), "problem."),
     **dict.fromkeys(("say", "say_in", "note", "Note", "progress", "text", "texts", "_texts", "_text"), ""),
-    **dict.fromkeys(("say_detail", "note_detail", "note_once", "status"), ""),
+    **dict.fromkeys(("say_detail", "note_detail", "note_once", "add_note", "status"), ""),
     **dict.fromkeys(("ConsentMissing", "LocalCopyDamaged", "BackupNotPermitted", "SnapshotDamaged"), "problem."),
     **dict.fromkeys(("find", "Finding"), "finding."),
 }

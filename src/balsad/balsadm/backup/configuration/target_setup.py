@@ -13,12 +13,12 @@ from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.configuration.spool import Spool
 from balsad.balsadm.backup.coordination.claims import Capabilities, probe_target
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _FREE_BYTES_MIN: Final = 64 << 10
 
 
-def check_new_target(output: Output, archive: Archive, spool: Spool) -> None:
+def check_new_target(output: Reporter, archive: Archive, spool: Spool) -> None:
     """Before this machine's first backup to a target, report what the target does not support. Raises Problem."""
     if spool.was_used:
         return
@@ -26,11 +26,11 @@ def check_new_target(output: Output, archive: Archive, spool: Spool) -> None:
     is_created = spool.is_new and "://" not in target.url and not os.path.isdir(target.url)
     target.check(is_new=spool.is_new)
     if is_created:
-        output.note("backup.directory-created", path=target.url, mount=_mount_point(target.url))
+        output.add_note("backup.directory-created", path=target.url, mount=_mount_point(target.url))
     report_capabilities(output, target.url, probe_target(target, datetime.now(UTC)))
 
 
-def report_capabilities(output: Output, url: str, capabilities: Capabilities) -> None:
+def report_capabilities(output: Reporter, url: str, capabilities: Capabilities) -> None:
     if error := capabilities.delete_error:
         output.find("not-removed", severity="info", url=url, reason=output.text.reason(error.id, error.facts))
     if capabilities.is_versioned:

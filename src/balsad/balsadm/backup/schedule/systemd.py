@@ -19,7 +19,6 @@ from balsad.balsadm.backup.schedule.job import Interval, Job, JobKind
 from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.config.file_changes import FileChange
-from balsad.balsadm.output.printer import Output
 
 UNITS: Final = "/etc/systemd/system"
 SECRETS: Final = "/etc/balsad"
@@ -145,8 +144,8 @@ def is_enabled(unit: str) -> bool:
     return systemctl("is-enabled", unit, check=False).strip() == "enabled"
 
 
-def remove(job: Job, output: Output) -> None:
-    """Raises Problem."""
+def remove(job: Job) -> str:
+    """Returns the name of the removed unit. Raises Problem."""
     service = unit_name(job, ".service")
     unit = main_unit(job)
     if not os.path.exists(os.path.join(UNITS, unit)):
@@ -157,7 +156,7 @@ def remove(job: Job, output: Output) -> None:
     for path in (Path(UNITS, service), Path(UNITS, unit), Path(secrets_path(job))):
         path.unlink(missing_ok=True)
     systemctl("daemon-reload")
-    output.say("schedule.removed", unit=unit)
+    return unit
 
 
 def invocation_id(service: str) -> str:

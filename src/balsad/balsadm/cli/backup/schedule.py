@@ -69,7 +69,7 @@ def set_up(context: Context, job: Job) -> None:
     if context.flags.on("remove"):
         context.reject_flags("print", because="--remove")
         context.ignore_flags("secret", "every", "time", "target", "identity", because="--remove")
-        systemd.remove(job, output)
+        output.say("schedule.removed", unit=systemd.remove(job))
         if job.kind is JobKind.GUARD:
             from balsad.balsadm.invocation.installation import forget_own_guard
 

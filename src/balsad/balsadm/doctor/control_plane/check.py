@@ -30,14 +30,14 @@ from balsad.balsadm.doctor.control_plane.readiness import await_ready, why_not_r
 from balsad.balsadm.hosts.model.config_file import describe_parse_error
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _ROOT: Final = Path("/etc/kubernetes")
 _API_SERVER: Final = "kube-apiserver"
 _COMPONENTS: Final = (_API_SERVER, "kube-controller-manager", "kube-scheduler")
 
 
-def check_control_plane(output: Output, client_urls: Sequence[str], root: Path = _ROOT) -> list[Finding]:
+def check_control_plane(output: Reporter, client_urls: Sequence[str], root: Path = _ROOT) -> list[Finding]:
     """Find what keeps Kubernetes from using the healthy cluster at `client_urls`. `root` is kubeadm's directory."""
     if not os.path.isdir(root):
         return []

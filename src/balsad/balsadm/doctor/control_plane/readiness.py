@@ -23,7 +23,7 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     read_endpoints,
 )
 from balsad.balsadm.hosts.model.host import is_loopback
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _REQUEST_S: Final = 5.0
 _RESPONSE_BYTES_MAX: Final = 1 << 16
@@ -31,7 +31,7 @@ _FAILED_CHECK: Final = re.compile(r"\[-\]([\w/-]+)")
 """A line of /readyz, such as `[-]etcd failed: reason withheld`."""
 
 
-def await_ready(output: Output, server: ApiServer) -> list[Finding]:
+def await_ready(output: Reporter, server: ApiServer) -> list[Finding]:
     """Wait for the API server, and return what is still wrong at the deadline."""
     deadline = time.monotonic() + TIMING.wait_s
     failures = _probe(server)
@@ -41,7 +41,7 @@ def await_ready(output: Output, server: ApiServer) -> list[Finding]:
         time.sleep(4 * TIMING.poll_s)
         failures = _probe(server)
     if not failures:
-        output.note("kubernetes.ready")
+        output.add_note("kubernetes.ready")
     return failures
 
 

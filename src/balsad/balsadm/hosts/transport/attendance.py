@@ -7,19 +7,29 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.texts import Texts
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.transport.interface import Refusal
+
+
+class Terminal(Protocol):
+    """What a login needs of the command's output. Its messages belong between the prompts of ssh and sudo."""
+
+    text: Texts
+
+    def log(self, text: str) -> None: ...
+
+    def make_room(self) -> None: ...
 
 
 class Attendance:
     """It may be used from several threads."""
 
     def __init__(self) -> None:
-        self.output: Output | None = None
+        self.output: Terminal | None = None
         self.batch_options: list[str] = []
         """Options for ssh. While there are any, nothing prompts."""
         self.named_hosts: frozenset[str] = frozenset()
@@ -35,7 +45,7 @@ class Attendance:
         self._prompting_since = 0.0
 
     @contextmanager
-    def of_command(self, output: Output) -> Iterator[None]:
+    def of_command(self, output: Terminal) -> Iterator[None]:
         self.output, self.is_interrupted = output, False
         try:
             yield
@@ -49,7 +59,7 @@ class Attendance:
             self.close()
 
     @contextmanager
-    def printing_to(self, output: Output) -> Iterator[None]:
+    def printing_to(self, output: Terminal) -> Iterator[None]:
         """For a step of the command that has an output of its own."""
         outer, self.output = self.output, output
         try:

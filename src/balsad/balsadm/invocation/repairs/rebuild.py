@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
@@ -67,7 +67,9 @@ def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
 def restore_cluster(launcher: Launcher, action: Rebuild, when: str = "") -> RestoreOrigin:
     """Give all members the keys of a backup, a file or a data dir. `when` selects a point in a backup."""
     try:
-        with opened_copy(launcher.context.sources, _copy_name(action), when) as source:
+        with ExitStack() as files:
+            with launcher.context.output.findings_as("cost"):  # what the source lacks belongs to the plan
+                source = files.enter_context(opened_copy(launcher.context.sources, _copy_name(action), when))
             return _restore(launcher, action, source)
     except SnapshotDamaged as problem:
         problem.code = REFUSED  # like every source that does not restore

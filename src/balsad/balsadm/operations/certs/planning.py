@@ -43,7 +43,7 @@ from balsad.balsadm.operations.certs.renewal import Check, RenewalPlan, Replacem
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.rolling import announce
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 
 
@@ -175,7 +175,7 @@ def write_request(path: str, file: CertificateFile, add_names: Sequence[str] = (
         Path(path).write_bytes(request.public_bytes(Encoding.PEM))
 
 
-def installations(output: Output, inventory: Inventory, directory: str) -> list[Replacement]:
+def installations(output: Reporter, inventory: Inventory, directory: str) -> list[Replacement]:
     """Match the certificates in a directory to the cluster's by their keys, and refuse any that would not work."""
     chains, now = read_directory(directory), datetime.now(UTC)
     replacements: dict[x509.Certificate, Replacement] = {}
@@ -267,7 +267,7 @@ def _require_accepted(inventory: Inventory, file: CertificateFile, chain: Sequen
 
 
 def plan_replacement(
-    output: Output,
+    output: Reporter,
     cluster: ClusterClient,
     inventory: Inventory,
     replacements: Sequence[Replacement],
@@ -325,7 +325,7 @@ def plan_replacement(
 
 
 def _running_and_crashed(
-    output: Output, inventory: Inventory, members: Sequence[Installation]
+    output: Reporter, inventory: Inventory, members: Sequence[Installation]
 ) -> tuple[list[Installation], list[Installation]]:
     """The members that run or are being restarted, and those that balsadm must start.
 
@@ -375,7 +375,7 @@ def _serving_endpoints(cluster: ClusterClient, files: Sequence[CertificateFile])
 
 
 def _check_files(
-    output: Output, inventory: Inventory, files: Sequence[CertificateFile], replacements: Sequence[Replacement]
+    output: Reporter, inventory: Inventory, files: Sequence[CertificateFile], replacements: Sequence[Replacement]
 ) -> None:
     """Refuse files that cannot be replaced, and report the CAs that expire and are not extended."""
     now, olds = datetime.now(UTC), {pem.parse(item.old)[0] for item in replacements}
@@ -419,7 +419,7 @@ def _may_come_back(member: Installation) -> bool:
 
 
 def _plan_roll(
-    output: Output, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
+    output: Reporter, cluster: ClusterClient, inventory: Inventory, stale: Sequence[Installation], timeout_s: float
 ) -> list[MemberChange]:
     if inventory.failures:
         problem = next(iter(inventory.failures.values()))

@@ -311,7 +311,7 @@ class Renewal(RollingOperation[RenewalPlan]):
             if is_touched and self._current(target) == pem.encode(self.plan.content(target)):
                 write_file(target.machine, target.path, target.old, self.journal.stamp, retain=f"{pem.SED_RANGE}d")
         if all(self._current(target) != pem.encode(self.plan.content(target)) for target in self.plan.targets):
-            self.runtime.output.note("certs.undone")
+            self.runtime.output.add_note("certs.undone")
 
     def _current(self, target: Target) -> str:
         try:
@@ -335,7 +335,7 @@ class Renewal(RollingOperation[RenewalPlan]):
         session, cluster, plan = self.runtime.session, self.cluster, self.plan
         # Connect again, because balsadm's own certificate or CA file may have been replaced.
         cluster.run(cluster.client.close())
-        cluster.client = make_client(session.connection, session.loop, self.runtime.output.console)
+        cluster.client = make_client(session.connection, session.loop, session.console)
         try:
             if plan.await_members and len(plan.health_checks) == len(plan.await_members) and self._is_locked_out():
                 return False
@@ -380,7 +380,7 @@ class Renewal(RollingOperation[RenewalPlan]):
             raise Problem("roll-timeout", member=unhealthy, seconds=int(self.plan.timeout_s)) from expired
 
     def _unverified(self, problem: Problem) -> Problem:
-        self.runtime.output.note("certs.replaced-unverified", stamp=self.journal.stamp)
+        self.runtime.output.add_note("certs.replaced-unverified", stamp=self.journal.stamp)
         return self.fail(problem)
 
     def _verify(self) -> RenewalPlan:

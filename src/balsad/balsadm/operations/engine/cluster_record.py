@@ -9,20 +9,21 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
 from balsad.balsadm.operations.engine.steps import Outcome
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
-from balsad.balsadm.texts import Note
+from balsad.balsadm.texts import Note, Texts
 from balsad.errors import RequestError
 
 
-def record_cluster(session: ClusterSession, output: Output, outcome: Outcome, cluster: ClusterClient) -> None:
-    """Raises Problem."""
+def record_cluster(session: ClusterSession, texts: Texts, outcome: Outcome, cluster: ClusterClient) -> list[Note]:
+    """Returns what the result says about the cluster file. Raises Problem."""
     moved: dict[str, str] = {}
     try:
         with suppress(RequestError):  # the verification reports it
             moved = _record_members(session, cluster, outcome)
     finally:
-        _update_cluster_file(session, output, outcome.cluster_id, moved)
+        _update_cluster_file(session, texts, outcome.cluster_id, moved)
+    if (config := session.connection.cluster) is None or not moved:
+        return []
+    return [Note("recover.moved", {"path": config.path, "endpoints": ", ".join(moved.values())})]
 
 
 def record_progress(session: ClusterSession, cluster: ClusterClient) -> None:
@@ -52,7 +53,7 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     return moved
 
 
-def _update_cluster_file(session: ClusterSession, output: Output, cluster_id: str, moved: dict[str, str]) -> None:
+def _update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, moved: dict[str, str]) -> None:
     """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
     config = session.connection.cluster
     if config is None:
@@ -67,9 +68,5 @@ def _update_cluster_file(session: ClusterSession, output: Output, cluster_id: st
     except Problem as problem:
         # The repair must not be run again, and the exit code of `problem` would say that nothing was changed.
         changes = ", ".join(f"{old} -> {new}" for old, new in changed.items())
-        cause = output.text(f"problem.{problem.id}", **problem.facts)
+        cause = texts(f"problem.{problem.id}", **problem.facts)
         raise Problem("cluster-file-outdated", name=config.name, changes=changes, cause=cause) from problem
-    if moved:
-        output.show(
-            Report(result=[Note("recover.moved", {"path": config.path, "endpoints": ", ".join(moved.values())})])
-        )

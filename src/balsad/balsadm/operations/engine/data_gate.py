@@ -33,8 +33,8 @@ from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Item, NextStep, Report
+from balsad.balsadm.output.report import Item, NextStep
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.copies.reading import name_of_path
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -93,7 +93,7 @@ class _Assessment:
 
 
 class DataGate:
-    def __init__(self, cluster: ClusterClient, journal: Journal, output: Output) -> None:
+    def __init__(self, cluster: ClusterClient, journal: Journal, output: Reporter) -> None:
         self._cluster = cluster
         self._journal = journal
         self._output = output
@@ -138,7 +138,7 @@ class DataGate:
         self._stated = assessment.statement
         if unread := [position.name for position in assessment.positions if position.is_reported]:
             self._stated.append(Note("operation.files-unread", {"members": ", ".join(unread)}))
-        self._output.show(Report(cost=self._stated))
+        self._output.add_cost(*self._stated)
         return is_greater or (displacement.stops_cluster and assessment.is_serving)
 
     def require_unchanged(self, displacement: Displacement) -> None:
@@ -179,7 +179,7 @@ class DataGate:
                 raise
             attempt()  # a reboot or an eviction has started a member during the transfer
 
-    def advise_merge(self, hosts: Sequence[MemberHost]) -> None:
+    def advise_merge(self, hosts: Sequence[MemberHost]) -> list[NextStep]:
         """After the operation, say how to get back the keys that only a discarded history has.
 
         It gives no number: the plan has counted them, and the member may have accepted more until its stop.
@@ -193,7 +193,7 @@ class DataGate:
             if (loss.permanent or loss.own).count or (loss.objects is not None and loss.conflicts.count):
                 merge = Note("key-loss.merge", {"member": host.name}) if loss.can_be_merged else None
                 steps += ways_back(copy, loss.objects, merge, self._final_digests.get(host.name))
-        self._output.show(Report(next_steps=steps))
+        return steps
 
     def require_announced(self, displacement: Displacement) -> Sequence[DataPosition]:
         """The positions of the members that still have their old data, if it may be moved aside."""
@@ -202,7 +202,7 @@ class DataGate:
         if names := lost.beyond(self._announced):
             raise Problem("writes-unannounced", members=", ".join(names))
         if (lost.members, lost.uncompared) != (self._announced.members, self._announced.uncompared):
-            self._output.show(Report(result=[item for item in assessment.statement if item not in self._stated]))
+            self._output.add_result(*(item for item in assessment.statement if item not in self._stated))
             self._stated = assessment.statement
         self._output.result[LOST_WRITES] = lost.as_result()
         self._announced = replace(lost, serving=self._announced.serving)

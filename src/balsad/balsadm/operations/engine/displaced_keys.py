@@ -12,8 +12,7 @@ from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.same_keys import compare_hashes
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
@@ -27,7 +26,7 @@ from balsad.errors import CompactedError, RequestError
 
 def compare_displaced(
     cluster: ClusterClient,
-    output: Output,
+    output: Reporter,
     kept: Kept,
     read_kept_keys: Callable[[int], KeySet],
     hosts: Sequence[MemberHost],
@@ -61,9 +60,7 @@ def compare_displaced(
                 comparison = _compare_at_its_revision(read_kept_keys, keys) or comparison
         except (Problem, OSError, RequestError) as error:
             members = ", ".join(position.name for position in group)
-            output.show(
-                Report(cost=[Note("key-loss.unknown", {"members": members, "reason": _explain(output, error)})])
-            )
+            output.add_cost(Note("key-loss.unknown", {"members": members, "reason": _explain(output, error)}))
             if may_diverge or not predicts_lost_keys(kept, first):
                 unread += [position.name for position in group]
         else:
@@ -120,7 +117,7 @@ def _read_if_running(cluster: ClusterClient, host: MemberHost) -> KeySet | None:
     return None
 
 
-def _explain(output: Output, error: Problem | OSError | RequestError) -> str:
+def _explain(output: Reporter, error: Problem | OSError | RequestError) -> str:
     if isinstance(error, Problem):
         return output.text.reason(error.id, error.facts).rstrip(".")
     return reason(error) if isinstance(error, OSError) else str(error)

@@ -13,14 +13,14 @@ from typing import TypeVar
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class FileAccess:
-    output: Output
+    output: Reporter
     confirm: Callable[[Sequence[str]], None]
     """Shows the steps, and returns only if they are to be run."""
     is_dry_run: bool = False

@@ -19,7 +19,7 @@ from balsad.balsadm.cluster.verdict import Health, quorum_of
 from balsad.balsadm.hosts.detection import require_lasting, supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -137,7 +137,7 @@ def refuse_finalizing(members: Sequence[MemberStatus], others: Sequence[MemberSt
 
 
 def report_finalizing(
-    output: Output, cluster: ClusterClient, leaving: MemberStatus, others: Sequence[MemberStatus]
+    output: Reporter, cluster: ClusterClient, leaving: MemberStatus, others: Sequence[MemberStatus]
 ) -> None:
     """Warn if a member that is down was the held-back one. It must be possible to replace or remove it all the same."""
     source = next((member for member in others if member.is_healthy), None)

@@ -21,7 +21,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.operations.engine.intent import Baseline, known_member, observe_process
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_member
 
 P = TypeVar("P")
@@ -32,7 +32,7 @@ class FinalState:
     """The cluster as new connections show it. All methods raise Problem."""
 
     session: ClusterSession
-    output: Output
+    output: Reporter
     cluster: ClusterClient
     members: Sequence[MemberStatus]
     """The cluster's own member list; empty if no member responds."""

@@ -19,7 +19,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import forces_new_cluster
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 TIMEOUT_S: Final = 300.0
 
@@ -111,7 +111,7 @@ def observe_process(cluster: ClusterClient, host: MemberHost, member: MemberStat
     return ProcessMark(pid=pid, started_at=started_at, has_responded=True)
 
 
-def take_baseline(cluster: ClusterClient, connection: Connection, output: Output, intent: Intent) -> Baseline:
+def take_baseline(cluster: ClusterClient, connection: Connection, output: Reporter, intent: Intent) -> Baseline:
     members = [] if intent.is_new_cluster else cluster.probe_if_up()
     changed = {host.name for host in intent.hosts}
     others = [
@@ -147,7 +147,7 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Output
     )
 
 
-def report_forced_members(output: Output, members: Iterable[Installation]) -> None:
+def report_forced_members(output: Reporter, members: Iterable[Installation]) -> None:
     """For an operation that adds a member. A repair by hand with --force-new-cluster often leaves that setting."""
     for member in filter(forces_new_cluster, members):
         remedy = command_line("balsadm", "restart", member.name, "--unset", "force-new-cluster")

@@ -64,7 +64,7 @@ class ExitCheck:
         has_exited = self._watch.poll_or_unknown() is Liveness.EXITED
         if has_exited and self._had_exited:  # podman shows `exited` for a moment before it restarts a container
             if self._output is not None:
-                self._output.note("roll.exited", member=self._name)
+                self._output.add_note("roll.exited", member=self._name)
             raise Problem("roll-timeout", member=self._name, seconds=int(self.waited_s))
         self._had_exited, self._polled_at = has_exited, time.monotonic()
 

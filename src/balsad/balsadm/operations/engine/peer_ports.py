@@ -23,13 +23,13 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _CONNECT_S: Final = 5.0
 
 
 def require_peer_ports(
-    output: Output, hosts: Sequence[MemberHost], urls: Mapping[str, Sequence[str]], changed: Collection[str]
+    output: Reporter, hosts: Sequence[MemberHost], urls: Mapping[str, Sequence[str]], changed: Collection[str]
 ) -> None:
     """Check the peer `urls` of each pair of members of which one has `changed`. Raises Problem."""
     by_name = {host.name: host for host in hosts}
@@ -60,7 +60,7 @@ def require_peer_ports(
 
 
 def _require_other_evidence(
-    output: Output,
+    output: Reporter,
     name: str,
     host: MemberHost | None,
     urls: Sequence[str],

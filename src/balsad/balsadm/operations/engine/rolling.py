@@ -41,7 +41,9 @@ from balsad.balsadm.operations.engine.gate import Disruption, check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.steps import Operation, Step
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Indented
+from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError, RequestError
 
 P = TypeVar("P")
@@ -72,23 +74,22 @@ def _survives_restart(members: Sequence[MemberStatus]) -> bool:
     return len(members) > 2
 
 
-def announce(output: Output, members: Sequence[MemberStatus], changes: Sequence[MemberChange]) -> None:
-    """Print what the operator must know before confirming: the changes to files, and whether clients will wait."""
-    print_diffs(output, changes)
+def announce(output: Reporter, members: Sequence[MemberStatus], changes: Sequence[MemberChange]) -> None:
+    """Report what the operator must know before confirming: the changes to files, and whether clients will wait."""
+    report_diffs(output, changes)
     if changes and members and not _survives_restart(members):
         output.find("roll-pause", count=len(members))
 
 
-def print_diffs(output: Output, changes: Sequence[MemberChange]) -> None:
+def report_diffs(output: Reporter, changes: Sequence[MemberChange]) -> None:
     diffs = [
         {"member": change.host.name, "diff": file.reverse_diff if change.reverses else file.diff}
         for change in changes
         for file in change.files
     ]
     for item in diffs:
-        output.say("roll.diff", member=item["member"])
-        for line in item["diff"].splitlines():
-            output.line(f"  {line}")
+        lines = item["diff"].expandtabs().splitlines()
+        output.add_plan(Note("roll.diff", {"member": item["member"]}), *map(Indented, lines))
     if diffs:
         output.result["diffs"] = diffs
 
@@ -144,7 +145,7 @@ class RollingOperation(Operation[P]):
                     if not supervisor_of(change.host).pid():
                         self._recover_from(change)
         if self._rolled.keys() - self.journal.done:
-            self.runtime.output.note("roll.stopped")
+            self.runtime.output.add_note("roll.stopped")
         return super().fail(problem)
 
     def backup_step(self) -> Step:
@@ -272,7 +273,7 @@ class RollingOperation(Operation[P]):
             try:
                 if self.can_undo(change):
                     self.undo(change)
-                    output.note("roll.undone", member=change.host.name)
+                    output.add_note("roll.undone", member=change.host.name)
                 else:
                     output.find("roll-not-undone", severity="error", about=change.host.name, remedy="balsadm doctor")
             except (Problem, RequestError) as error:
@@ -280,7 +281,7 @@ class RollingOperation(Operation[P]):
                 if isinstance(problem, HostUnreachable):
                     raise
                 output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
-                output.note(f"problem.{problem.id}", **problem.facts)
+                output.add_note(f"problem.{problem.id}", **problem.facts)
         with suppress(HostFailed):  # the failure is reported already
             supervisor_of(change.host).start()  # never leave a unit stopped or a manifest moved aside
 

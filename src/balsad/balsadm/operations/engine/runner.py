@@ -75,9 +75,8 @@ from balsad.balsadm.operations.engine.steps import (
     set_timeout,
 )
 from balsad.balsadm.operations.engine.wrong_data import withdrawing_wrong_member
-from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import NextStep, Report
-from balsad.balsadm.output.steps import StepProgress
+from balsad.balsadm.output.reporter import OperationReporter, Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.texts import Note
 
@@ -92,7 +91,7 @@ class Runner:
     """Runs the operation of one command. All methods raise Problem."""
 
     session: ClusterSession
-    output: Output
+    output: OperationReporter
     command: Sequence[str]
     """The command with the flags that decide its plan."""
     confirm: Callable[[Sequence[str]], None]
@@ -359,7 +358,7 @@ class Runner:
             started = [host for step in steps if step.id in journal.done for host in step.starts]
             on_all(started, partial(_start_if_stopped, output))
             listed = [step.id for step in steps if step.id not in journal.done]
-            progress = StepProgress(output, len(listed))
+            progress = output.step_progress(len(listed))
             with progress.naming_failure():
                 perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
@@ -375,14 +374,14 @@ class Runner:
             operation.goal.require(replace(survey, directory=operation.journal.directory), operation.plan)
 
         try:
-            record_cluster(self.session, output, outcome, operation.cluster)
+            output.show(Report(result=record_cluster(self.session, output.text, outcome, operation.cluster)))
             verification.verify(self.session, operation.cluster, output, operation.intent(), baseline, require_goal)
         except FAILURES as error:
             output.show_failure([Note("operation.unverified", {})])
             raise operation.fail(self.session.problem_of(error)) from error
         operation.journal.write(END, StepState.DONE)
         output.show(Report(result=outcome.sentences, later_steps=outcome.next_steps))
-        operation.runtime.data_gate.advise_merge(operation.intent().hosts)
+        output.show(Report(next_steps=operation.runtime.data_gate.advise_merge(operation.intent().hosts)))
 
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:
         """Not a next command, because only the operator knows whether the host will return."""
@@ -446,7 +445,7 @@ def run_action(session: ClusterSession, action: Action, interrupted: Journal | N
         cluster_lock.release(is_interrupted=interrupted is not None)
 
 
-def _check_hosts(output: Output, intent: Intent, endpoints: Sequence[str]) -> None:
+def _check_hosts(output: Reporter, intent: Intent, endpoints: Sequence[str]) -> None:
     """Refuse members that would not start again, and name the services that are stopped with the members."""
     started = [host for host in intent.hosts if host.name in intent.started]
     output.report(*filter(None, on_all(intent.hosts, lambda host: check_disks(host, intent))))
@@ -464,16 +463,16 @@ def _require_disks_if_reachable(intent: Intent, host: MemberHost) -> None:
         check_disks(host, intent)
 
 
-def _start_if_stopped(output: Output, host: MemberHost) -> None:
+def _start_if_stopped(output: Reporter, host: MemberHost) -> None:
     """Without its data, a member would found an empty cluster. An unreachable host is reported by the next wait."""
     with suppress(HostUnreachable):
         supervisor = supervisor_of(host)
         if not supervisor.state().running and has_data(host):
-            output.note("recover.starts-stopped", member=host.name, host=host.place)
+            output.add_note("recover.starts-stopped", member=host.name, host=host.place)
             supervisor.start()
 
 
-def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:
+def plan_again(output: Reporter, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:
     """Plan under the lock, because the cluster may have changed at the prompt. Raises Problem if the plan differs."""
     before = _summary(confirmed, output)
     with output.muted():
@@ -483,7 +482,7 @@ def plan_again(output: Output, confirmed: Operation[P], plan: Callable[[], Opera
     return operation
 
 
-def _summary(operation: Operation[Any], output: Output) -> object:
+def _summary(operation: Operation[Any], output: Reporter) -> object:
     """What the operator has confirmed. The order of the members is left out, because it follows the leader."""
     intent = operation.intent()
     steps = {step.id: sorted(re.split(r",? ", " ".join(map(str, step.places.values())))) for step in operation.steps()}

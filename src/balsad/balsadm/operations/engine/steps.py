@@ -34,8 +34,8 @@ from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.lock import TargetClaim
-from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Item, NextStep
+from balsad.balsadm.output.reporter import Reporter
 
 P = TypeVar("P")
 JournalFacts = Mapping[str, Any]
@@ -103,7 +103,7 @@ class Runtime:
     """What the runner provides while the steps run."""
 
     session: ClusterSession
-    output: Output
+    output: Reporter
     claim: TargetClaim
     baseline: Baseline
     pass_gate: Callable[[Disruption], list[MemberStatus]]

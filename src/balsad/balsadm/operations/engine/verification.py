@@ -34,7 +34,7 @@ from balsad.balsadm.operations.engine import peer_ports
 from balsad.balsadm.operations.engine.goal import FinalState
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.errors import RequestError
 
 _FULL_SHARE: Final = 0.95
@@ -44,7 +44,7 @@ _ALMOST_FULL_SHARE: Final = 0.8
 def verify(
     session: ClusterSession,
     cluster: ClusterClient,
-    output: Output,
+    output: Reporter,
     intent: Intent,
     baseline: Baseline,
     require_goal: Callable[[FinalState], None],
@@ -70,7 +70,7 @@ def verify(
 
 
 def verify_unchanged(
-    session: ClusterSession, cluster: ClusterClient, output: Output, require_goal: Callable[[FinalState], None]
+    session: ClusterSession, cluster: ClusterClient, output: Reporter, require_goal: Callable[[FinalState], None]
 ) -> None:
     """For a planner that has found nothing to do."""
     with cluster.reconnected() as fresh:
@@ -152,7 +152,7 @@ def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> 
 
 def _require_space(
     cluster: ClusterClient,
-    output: Output,
+    output: Reporter,
     members: Sequence[MemberStatus],
     hosts: Sequence[MemberHost],
     *,

@@ -41,7 +41,9 @@ def withdrawing_wrong_member(operation: Operation[Any]) -> Iterator[None]:
             _withdraw(operation, host, problem)
         except FAILURES as error:
             output, cause = operation.runtime.output, operation.runtime.session.problem_of(error)
-            output.note("wrong-keys.not-stopped", member=host.name, reason=output.text.reason(cause.id, cause.facts))
+            output.add_note(
+                "wrong-keys.not-stopped", member=host.name, reason=output.text.reason(cause.id, cause.facts)
+            )
         raise
 
 
@@ -63,14 +65,14 @@ def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -
     is_from_leader = not operation.intent().is_new_cluster
     repair: Operate = RecoverMember(host.name)
     if is_from_leader:
-        output.note("wrong-keys.from-leader")
+        output.add_note("wrong-keys.from-leader")
         repair = Reset(cluster.leader().name)
     problem.suggest(repair.line)
     if all(member.name != host.name for member in members):
         return  # `member add` has removed its learner
     supervisor = supervisor_of(host)
     if not supervisor.is_data_reachable_while_running:  # Kubernetes would start the pod again
-        output.note("wrong-keys.serves", member=host.name)
+        output.add_note("wrong-keys.serves", member=host.name)
         return
 
     mark_wrong_keys(host, WrongKeys(is_from_leader))
@@ -78,8 +80,8 @@ def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -
     try:
         gate.require_quorum(members, gate.Disruption(name=host.name))
     except Problem:
-        output.note("wrong-keys.serves", member=host.name)
+        output.add_note("wrong-keys.serves", member=host.name)
         return
     cluster.disconnect()
     supervisor.stop()
-    output.note("wrong-keys.stopped", member=host.name)
+    output.add_note("wrong-keys.stopped", member=host.name)

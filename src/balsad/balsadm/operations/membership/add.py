@@ -62,7 +62,8 @@ from balsad.balsadm.operations.membership.installation import (
     plan_installation,
     report_installation,
 )
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Steps
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import inspect_members
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
@@ -90,7 +91,7 @@ class AddPlan:
 
 
 def plan_add(
-    session: ClusterSession, output: Output, cluster: ClusterClient, journal: Journal, request: AddRequest
+    session: ClusterSession, output: Reporter, cluster: ClusterClient, journal: Journal, request: AddRequest
 ) -> AddPlan:
     """Changes nothing. Raises Problem."""
     members = session.probe()
@@ -114,7 +115,7 @@ def plan_add(
         installation = plan_installation(new, model.host, inventory, request.ca_keys, journal)
     except HostOccupied as problem:
         if command := _cleanup_command(problem, members, journal.stamp):
-            output.note("membership.former-member", member=request.name, host=problem.host.place)
+            output.add_note("membership.former-member", member=request.name, host=problem.host.place)
             problem.suggest(command)
         raise
     db_bytes = max(member.status.dbSize for member in members if member.status is not None)
@@ -144,11 +145,11 @@ def _cleanup_command(occupied: HostOccupied, members: Sequence[MemberStatus], st
     return host.command_from_here(command_line("mv", path, f"{path}.{stamp}"))
 
 
-def _choose_model(output: Output, members: Sequence[Installation], request: AddRequest) -> Installation:
+def _choose_model(output: Reporter, members: Sequence[Installation], request: AddRequest) -> Installation:
     for member in members:
         member.refuse_owned(Task.ADD_MEMBER)
         if member.installer is Installer.KUBEADM:
-            _print_kubeadm_steps(output, member, request)
+            _report_kubeadm_steps(output, member, request)
             raise Problem("kubeadm-joins", code=REFUSED, name=request.name).suggest("balsadm status")
     model = min(filter(can_be_model, members), key=_novelty, default=None)
     if model is None:
@@ -166,7 +167,7 @@ def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
     return (True, ()) if release is None else (bool(release.balsad), numbers(release.version))
 
 
-def _print_kubeadm_steps(output: Output, member: Installation, request: AddRequest) -> None:
+def _report_kubeadm_steps(output: Reporter, member: Installation, request: AddRequest) -> None:
     hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
     is_stacked = supervisor_of(member.host).runs_control_plane()
     names = ("certs", "token", "join") if is_stacked else ("config", "copy", "add", "manifest", "promote")
@@ -177,7 +178,7 @@ def _print_kubeadm_steps(output: Output, member: Installation, request: AddReque
     }
     steps = [output.text(f"kubeadm.step-{step}", **facts, **hosts) for step in names]
     output.result["plan"] = steps
-    output.show_plan(steps)
+    output.add_situation(Steps(steps))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -253,7 +254,7 @@ class AddMember(MembershipChange[AddPlan]):
         except Problem as problem:
             if isinstance(problem, HostUnreachable):
                 raise
-            self.runtime.output.note("membership.install-failed")
+            self.runtime.output.add_note("membership.install-failed")
             raise self.fail(problem) from None
 
     def _find(self) -> Member | None:
@@ -364,8 +365,8 @@ class AddMember(MembershipChange[AddPlan]):
             try:
                 self.decommission(host, self.plan.member_id)
             except (HostUnreachable, HostFailed):
-                output.note("membership.learner-remains", member=host.name, host=host.place)
-            output.note("membership.learner-removed", member=host.name)
+                output.add_note("membership.learner-remains", member=host.name, host=host.place)
+            output.add_note("membership.learner-removed", member=host.name)
             raise self.fail(problem) from None
 
     def _verify(self) -> None:

@@ -39,7 +39,7 @@ from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.membership import addresses, installation, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, issue
 from balsad.balsadm.operations.membership.change import cluster_file_keys, tolerance_note
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Note
 from balsad.base.tls import generate
 
@@ -104,7 +104,7 @@ def parse_hosts(texts: Sequence[str], program_dir: str = DEFAULT_PROGRAM_DIR) ->
     return tuple(hosts)
 
 
-def check_plan(output: Output, plan: CreatePlan, release: str, journal: Journal) -> None:
+def check_plan(output: Reporter, plan: CreatePlan, release: str, journal: Journal) -> None:
     """Check this machine and the hosts, and pack the program. Changes nothing. Raises Problem."""
     if os.path.lexists(plan.pki_directory):
         raise Problem("pki-exists", code=REFUSED, path=plan.pki_directory)

@@ -36,7 +36,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses, certificates, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 _BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
 _OWN_FILES: Final = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
@@ -143,13 +143,13 @@ def plan_installation(
     return replace(installation, replaced=tuple(existing_files(machine, paths)))
 
 
-def report_replaced(output: Output, host: MemberHost, paths: Sequence[str]) -> None:
+def report_replaced(output: Reporter, host: MemberHost, paths: Sequence[str]) -> None:
     """Warn about these files before the plan is confirmed."""
     for path in paths:
         output.find("file-replaced", about=host.name, host=host.place, path=path)
 
 
-def report_installation(output: Output, installation: InstallPlan) -> None:
+def report_installation(output: Reporter, installation: InstallPlan) -> None:
     """Warn about replaced files, and about a host without an address in the model's client network."""
     host, model = installation.host, installation.model
     report_replaced(output, host, installation.replaced)

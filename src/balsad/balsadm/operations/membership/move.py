@@ -46,7 +46,7 @@ from balsad.balsadm.operations.membership.certificates import (
     reissue_steps,
 )
 from balsad.balsadm.operations.membership.change import MembershipChange, require_unused, working_endpoints
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import (
     has_data,
     inspect_member,
@@ -79,7 +79,7 @@ class MovePlan:
 
 
 def plan_move(
-    session: ClusterSession, output: Output, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
+    session: ClusterSession, output: Reporter, name: str, address: str, ca_keys: Sequence[KeyFile], timeout_s: float
 ) -> MovePlan:
     """Changes nothing. Raises Problem."""
     members = probe_after_election(session)

@@ -33,7 +33,7 @@ from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine.intent import MemberChange
-from balsad.balsadm.operations.engine.rolling import print_diffs
+from balsad.balsadm.operations.engine.rolling import report_diffs
 from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses
 from balsad.balsadm.operations.membership.certificates import (
@@ -51,7 +51,7 @@ from balsad.balsadm.operations.membership.installation import (
     report_installation,
     require_separate,
 )
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,7 +111,7 @@ def _check_running(host: MemberHost, hosts: Sequence[MemberHost]) -> Finding | N
 
 def plan_relocation(
     session: ClusterSession,
-    output: Output,
+    output: Reporter,
     journal: Journal,
     ca_keys: Sequence[KeyFile],
     members: Sequence[KnownMember],
@@ -151,7 +151,7 @@ def plan_relocation(
     orders = order_for_addresses(inventory, urls, [url for own in cluster.values() for url in own], ca_keys)
     for installation in installations:
         report_installation(output, installation)
-    print_diffs(output, changes)
+    report_diffs(output, changes)
     return hosts, Relocation(
         installations=tuple(installations),
         orders=tuple(orders),
@@ -161,7 +161,7 @@ def plan_relocation(
     )
 
 
-def without_force(output: Output, relocation: Relocation, hosts: Sequence[MemberHost]) -> Relocation:
+def without_force(output: Reporter, relocation: Relocation, hosts: Sequence[MemberHost]) -> Relocation:
     """A leftover force-new-cluster would split the new cluster, and `restart` cannot remove it without a quorum."""
     edited = {change.host.name for change in relocation.changes} | {new.host.name for new in relocation.installations}
     editable = [host for host in hosts if host.name not in edited and supervisor_of(host).starts_stored_settings]
@@ -170,7 +170,7 @@ def without_force(output: Output, relocation: Relocation, hosts: Sequence[Member
         for host, member in zip(editable, on_all(editable, reinspect), strict=True)
         if forces_new_cluster(member) and member.next_start is not None and member.next_start.settings is not None
     ]
-    print_diffs(output, changes)
+    report_diffs(output, changes)
     return replace(relocation, unforced=tuple(changes))
 
 
@@ -200,7 +200,7 @@ def _inspect(
 
 
 def _plan_settings(
-    output: Output, member: Installation, cluster: Mapping[str, Sequence[str]]
+    output: Reporter, member: Installation, cluster: Mapping[str, Sequence[str]]
 ) -> tuple[MemberChange, NewUrls]:
     host, server = member.host, member.server
     if server is not None and server.name != host.name and server.name in cluster:

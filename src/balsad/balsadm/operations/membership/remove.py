@@ -34,8 +34,7 @@ from balsad.balsadm.operations.membership.change import (
     tolerance_note,
     working_endpoints,
 )
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, take_survey
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -54,7 +53,7 @@ class RemovePlan:
     """After the removal."""
 
 
-def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: bool) -> RemovePlan | None:
+def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone: bool) -> RemovePlan | None:
     """None if it has left already. `is_gone`: the member's host is lost and is not contacted. Raises Problem."""
     members = gate.probe_after_election(session)
     if _has_left(session, members, name):
@@ -80,7 +79,7 @@ def plan_remove(session: ClusterSession, output: Output, name: str, *, is_gone: 
     )
 
 
-def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberStatus) -> None:
+def _refuse_forgotten(session: ClusterSession, output: Reporter, member: MemberStatus) -> None:
     """Members that have restarted empty list the one that still has the data as never started."""
     with output.muted():
         facts = take_survey(PlainSources(session, output), Depth.ALL_HOSTS).facts
@@ -89,7 +88,7 @@ def _refuse_forgotten(session: ClusterSession, output: Output, member: MemberSta
             raise Problem("remove-has-writes", code=REFUSED, member=copy.name, revision=copy.revision).suggest(RECOVER)
     recorded = (known for record in session.recorded for known in record.members if known.client_urls)
     if name := next((known.name for known in recorded if known.id == f"{member.member.ID:x}"), ""):
-        output.show(Report(cost=[Note("loss.unexamined", {"members": name})]))
+        output.add_cost(Note("loss.unexamined", {"members": name}))
 
 
 def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: str) -> bool:
@@ -105,7 +104,7 @@ def _has_left(session: ClusterSession, members: Sequence[MemberStatus], name: st
 
 
 def _find_host(
-    session: ClusterSession, output: Output, member: MemberStatus, others: Sequence[MemberStatus]
+    session: ClusterSession, output: Reporter, member: MemberStatus, others: Sequence[MemberStatus]
 ) -> MemberHost:
     inspected = inspect_member(
         session,

@@ -19,8 +19,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.engine.intent import known_member
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.texts import Note
 from balsad.server.offline.db_store import open_buckets
@@ -51,7 +50,7 @@ def compacted_bytes(path: str, shares: Sequence[Share], revision: int) -> int:
 
 
 def check_disks(
-    session: ClusterSession, output: Output, voters: Sequence[MemberStatus], copy_bytes: int
+    session: ClusterSession, output: Reporter, voters: Sequence[MemberStatus], copy_bytes: int
 ) -> tuple[MemberHost, ...]:
     """Apply `require_room` to each voter's disk, and return the hosts that could be examined. Raises Problem."""
     with without_prompts():
@@ -66,7 +65,7 @@ def check_disks(
     if unchecked:
         needed = humanize_bytes(max(_needed_bytes(voter, copy_bytes) for voter in unchecked))
         members = ", ".join(voter.name for voter in unchecked)
-        output.show(Report(cost=[Note("space.disk-unchecked", {"members": members, "needed": needed})]))
+        output.add_cost(Note("space.disk-unchecked", {"members": members, "needed": needed}))
     return tuple(hosts)
 
 

@@ -37,8 +37,8 @@ from balsad.balsadm.operations.recover.space_goal import SpaceGoal as SpaceGoal
 from balsad.balsadm.operations.recover.space_plan import SpacePlan as SpacePlan
 from balsad.balsadm.operations.recover.space_plan import plan_space as plan_space
 from balsad.balsadm.operations.recover.space_plan import voters_to_defragment as voters_to_defragment
-from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import NextStep
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
 from balsad.errors import CompactedError, RequestError
@@ -169,7 +169,7 @@ class FreeSpace(Operation[SpacePlan]):
             self.cluster.at(voter.endpoint, lambda client: client.maintenance.defragment(timeout=LONG_S))
         except RequestError:
             if host is None or not self._remove_copies(host):
-                self.runtime.output.note("space.copy-may-remain", member=voter.name)
+                self.runtime.output.add_note("space.copy-may-remain", member=voter.name)
             raise
 
     def _remove_copies(self, host: MemberHost) -> bool:
@@ -179,14 +179,14 @@ class FreeSpace(Operation[SpacePlan]):
         except Problem:
             return False
         for path in paths:
-            self.runtime.output.note("space.copy-removed", host=host.place, path=path)
+            self.runtime.output.add_note("space.copy-removed", host=host.place, path=path)
         return True
 
     def _clear_alarm(self) -> None:
         self.cluster.clear_alarm("NOSPACE")
 
 
-def await_watchers(cluster: ClusterClient, output: Output, voters: Sequence[MemberStatus]) -> None:
+def await_watchers(cluster: ClusterClient, output: Reporter, voters: Sequence[MemberStatus]) -> None:
     """Give slow watchers time to catch up, and warn of those that do not.
 
     A compaction costs them their previous values and, before etcd 3.5.18, even the last delete event.
@@ -199,4 +199,4 @@ def await_watchers(cluster: ClusterClient, output: Output, voters: Sequence[Memb
                 break
             time.sleep(0.5)
         if slow_count is None:  # the metric could not be read; 0 means that all have caught up
-            output.note("space.watchers-unchecked", member=voter.name)
+            output.add_note("space.watchers-unchecked", member=voter.name)

@@ -37,7 +37,7 @@ from balsad.balsadm.operations.membership.addresses import is_host_specific, req
 from balsad.balsadm.operations.recover.member_plan import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.operations.recover.member_selection import find_member, has_name_or_id, is_nameless_at
 from balsad.balsadm.operations.recover.partitions import can_test_connections, refuse_isolated
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir
 from balsad.balsadm.survey.table.actions import RecoverMember
@@ -50,7 +50,7 @@ class MemberPlanner:
         self,
         session: ClusterSession,
         cluster: ClusterClient,
-        output: Output,
+        output: Reporter,
         action: RecoverMember,
         members: Sequence[MemberStatus],
     ) -> None:
@@ -118,7 +118,7 @@ class MemberPlanner:
 
     def _unknown_member(self, name: str) -> Problem:
         """Return the refusal of a name that is not listed. It suggests the member's last recorded peer URL."""
-        self._output.note("member.unlisted", name=name)
+        self._output.add_note("member.unlisted", name=name)
         problem = Problem("no-such-member", code=USAGE, name=name, known=", ".join(peer.name for peer in self._members))
         for record in reversed(self._session.recorded):
             for known in record.members:
@@ -169,7 +169,7 @@ class MemberPlanner:
             if problem.id == "program-too-new" and (commands := reinstall_commands(plan)):
                 problem.suggest(commands[0])
                 line = " && ".join(map(self._session.for_this_cluster, commands))
-                self._output.note("member.reinstall", name=plan.member, command=line)
+                self._output.add_note("member.reinstall", name=plan.member, command=line)
             raise
 
     def _require_route_to_peers(self, host: MemberHost) -> None:

@@ -44,8 +44,7 @@ from balsad.balsadm.operations.recover.source_conversion import SourceFile, make
 from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import revisions_on_hosts
 from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose_survivor
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import SalvageData
@@ -85,7 +84,7 @@ class RebuildPlanner:
     """
 
     session: ClusterSession
-    output: Output
+    output: Reporter
     cluster: ClusterClient
     journal: Journal
     request: RebuildRequest
@@ -209,7 +208,7 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
-        self.output.show(Report(plan=[Note("rebuild.snapshot", {"backup": snapshot.name})]))
+        self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
         if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
             self.output.find("v2-only", about=snapshot.name)
         plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name))

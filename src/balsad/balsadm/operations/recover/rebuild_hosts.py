@@ -38,7 +38,7 @@ from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.distribution_procedure import refuse_distribution
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
@@ -61,7 +61,7 @@ class HostFinder:
     """All methods raise Problem."""
 
     session: ClusterSession
-    output: Output
+    output: Reporter
     cluster: ClusterClient
     request: RebuildRequest
     _warned_about: set[KnownMember] = field(default_factory=set, init=False)
@@ -107,7 +107,7 @@ class HostFinder:
                 continue
             self._warned_about.add(place)
             reason = self.output.text.reason(problem.id, problem.facts)
-            self.output.note("recover.host-unsearched", name=place.name or place.id, reason=reason)
+            self.output.add_note("recover.host-unsearched", name=place.name or place.id, reason=reason)
 
     def _peers_of_source(self, roster: Roster) -> list[KnownMember]:
         """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""

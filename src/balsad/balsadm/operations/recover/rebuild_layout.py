@@ -38,8 +38,7 @@ from balsad.balsadm.operations.recover.partitions import refuse_partitioned
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
 from balsad.balsadm.operations.recover.succession import reached_revision
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Report
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import report_data_dir
 from balsad.balsadm.texts import Note
 
@@ -49,7 +48,7 @@ class LayoutPlanner:
     """Changes nothing. All methods raise Problem."""
 
     session: ClusterSession
-    output: Output
+    output: Reporter
     cluster: ClusterClient
     journal: Journal
     request: RebuildRequest
@@ -103,7 +102,7 @@ class LayoutPlanner:
         is_majority_gone = len(plan.gone) >= quorum_of(len(found.membership.members))
         if is_majority_gone or self.finder.unlisted_majority(plan.hosts):
             gone = ", ".join(member.name for member in plan.gone)
-            self.output.show(Report(cost=[Note("rebuild.gone-majority", {"members": gone})]))
+            self.output.add_cost(Note("rebuild.gone-majority", {"members": gone}))
         versions = [plan.former_version, *known_series(plan.hosts), *self._running_series(found)]
         return replace(plan, former_version=max(versions, key=series_of))
 

@@ -9,7 +9,7 @@ from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, is_peer_url
 from balsad.balsadm.operations.certs.keys import KeyFile
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.table.actions import Rebuild
 
 
@@ -58,7 +58,7 @@ def parse_members(entries: Sequence[str]) -> Membership:
     return Membership(members=members, source="--members")
 
 
-def wanted_members(output: Output, known: Membership, *, only: Sequence[str], gone: Sequence[str]) -> list[str]:
+def wanted_members(output: Reporter, known: Membership, *, only: Sequence[str], gone: Sequence[str]) -> list[str]:
     """Return the names of the members of the new cluster, according to --only and --gone. Raises Problem."""
     unknown = [name for name in (*gone, *only) if name not in known.names]
     if unknown:

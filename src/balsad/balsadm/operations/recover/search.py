@@ -20,12 +20,12 @@ from balsad.balsadm.hosts.inspection import find_any_data
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 
 
 def refuse_newer_elsewhere(
-    output: Output, chosen: DataPosition, hosts: Sequence[MemberHost], known: Sequence[Membership]
+    output: Reporter, chosen: DataPosition, hosts: Sequence[MemberHost], known: Sequence[Membership]
 ) -> None:
     """Compare the former places of the members with `chosen`, the best log on `hosts`. Raises Problem.
 
@@ -77,7 +77,7 @@ def _is_newer(former: DataPosition, chosen: DataPosition) -> bool:
     return former.end > chosen.end or (former.is_log_truncated and former.db_index > chosen.index)
 
 
-def _warn_unread(output: Output, name: str, place: str, reason: str) -> None:
+def _warn_unread(output: Reporter, name: str, place: str, reason: str) -> None:
     output.find("former-place-unread", about=name, place=place, reason=reason.rstrip("."))
 
 

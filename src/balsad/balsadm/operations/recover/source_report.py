@@ -15,8 +15,8 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
 from balsad.balsadm.operations.recover.source_choice import VerifiedSource
-from balsad.balsadm.output.printer import Output
-from balsad.balsadm.output.report import Detail, NextStep, Report, Table
+from balsad.balsadm.output.report import Detail, NextStep, Table
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.balsadm.survey.table.situation import RECOVER
@@ -26,17 +26,15 @@ from balsad.balsadm.texts import Note
 @dataclass(frozen=True, slots=True)
 class SourceReport:
     session: ClusterSession
-    output: Output
+    output: Reporter
     request: RebuildRequest
 
     def describe(self, source: VerifiedSource) -> None:
         """Say whose data is kept. In an outage, also warn if the backups have more."""
-        report_logs(self.output, source, shows_table=self.output.is_verbose or bool(source.damage))
+        report_logs(self.output, source, shows_table=self.output.shows_details or bool(source.damage))
         member = source.log.name
-        self.output.show(
-            Report(
-                plan=[Note("rebuild.from-member", {"member": member}), Detail(Note("rebuild.kept", {"member": member}))]
-            )
+        self.output.add_plan(
+            Note("rebuild.from-member", {"member": member}), Detail(Note("rebuild.kept", {"member": member}))
         )
         if self.request.action.needs_outage:
             self._mention_newer_backups(source.log)
@@ -66,10 +64,10 @@ class SourceReport:
 
     def advise_start(self, source: VerifiedSource) -> None:
         names = ", ".join(log.name for log in source.intact_logs)
-        self.output.show(Report(cost=[NextStep.of("quorum.startable", RECOVER, members=names)]))
+        self.output.add_cost(NextStep.of("quorum.startable", RECOVER, members=names))
 
 
-def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) -> None:
+def report_logs(output: Reporter, source: VerifiedSource, *, shows_table: bool) -> None:
     """Add the end of each member's log to the JSON result, and optionally print them."""
     output.result["survivors"] = [
         {"name": log.name, "cluster_id": f"{log.cluster_id:x}", "term": log.term, "index": log.index}
@@ -78,10 +76,10 @@ def report_logs(output: Output, source: VerifiedSource, *, shows_table: bool) ->
     if shows_table:
         rows = [_table_row(output, log, source) for log in source.all_logs]
         table = Table(rows, ("member", "cluster", "log", "written", "state"))
-        output.show(Report(situation=[Note("rebuild.survivors", {}), table]))
+        output.add_situation(Note("rebuild.survivors", {}), table)
 
 
-def _table_row(output: Output, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:
+def _table_row(output: Reporter, log: DataPosition, source: VerifiedSource) -> tuple[str, ...]:
     if reason := source.damage.get(log.name, log.reason):
         return log.name, "-", "-", "-", output.text("rebuild.unreadable", reason=reason)
     written = format_local_time(log.written) if log.written else "-"

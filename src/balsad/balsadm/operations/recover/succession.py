@@ -29,7 +29,7 @@ from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpo
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.client.client import Client
 from balsad.errors import RequestError
@@ -38,7 +38,7 @@ _RESPONSE_S: Final = 2.0
 
 
 def reached_revision(
-    session: ClusterSession, output: Output, cluster: ClusterClient | None, origin: RestoreOrigin
+    session: ClusterSession, output: Reporter, cluster: ClusterClient | None, origin: RestoreOrigin
 ) -> int:
     """Return a lower bound of the old revision, from responding members, the backups and this machine's journals."""
     revisions = list(_rebuilt_revisions(output, session.connection.title))
@@ -48,13 +48,13 @@ def reached_revision(
         try:
             catalog = load_catalog(settings.archive(patient=False))
         except Problem as problem:
-            output.note("rebuild.target-unread", reason=output.text.reason(problem.id, problem.facts))
+            output.add_note("rebuild.target-unread", reason=output.text.reason(problem.id, problem.facts))
         else:
             revisions.append(highest_revision(catalog, _identity(session, cluster_id=""), origin))
     return max(revisions, default=0)
 
 
-def revisions_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> list[int]:
+def revisions_on_hosts(output: Reporter, hosts: Sequence[MemberHost]) -> list[int]:
     """Read the revisions of the members' db files. After a restore by another tool, only these may show them."""
 
     def read(host: MemberHost) -> int | Unknown | None:
@@ -69,14 +69,14 @@ def revisions_on_hosts(output: Output, hosts: Sequence[MemberHost]) -> list[int]
     revisions = []
     for host, revision in zip(hosts, on_all(hosts, read), strict=True):
         if isinstance(revision, Unknown):
-            output.note("rebuild.database-unread", member=host.name, reason=revision.reason)
+            output.add_note("rebuild.database-unread", member=host.name, reason=revision.reason)
         elif revision is not None:
             revisions.append(revision)
     return revisions
 
 
 def start_timeline(
-    session: ClusterSession, output: Output, origin: RestoreOrigin, cluster_id: str, revision: int
+    session: ClusterSession, output: Reporter, origin: RestoreOrigin, cluster_id: str, revision: int
 ) -> None:
     """Record the new cluster in its backup targets. It may be called again."""
     for settings in _targets(session, origin):
@@ -115,13 +115,13 @@ async def _live_revisions(client: Client) -> list[int]:
     return [revision for revision in revisions if revision is not None]
 
 
-def _rebuilt_revisions(output: Output, name: str) -> Iterator[int]:
+def _rebuilt_revisions(output: Reporter, name: str) -> Iterator[int]:
     """Yield the first revision of each cluster of this name that this machine has made data for."""
     for path in Path(state_dir(os.environ, "repairs")).glob(f"*/{FILE}"):
         try:
             journal = Journal(str(path.parent)).read()
         except OSError as error:
-            output.note("rebuild.journal-unread", path=str(path), reason=error.strerror)
+            output.add_note("rebuild.journal-unread", path=str(path), reason=error.strerror)
             continue
         has_new_data = bool(journal.facts.get("made_id"))  # the key of `ClusterPlan.written_cluster_id`
         if journal.facts.get("cluster") == name and has_new_data:

@@ -24,7 +24,7 @@ from balsad.balsadm.operations.engine.observation import require_applied
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation, announce
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.engine.verification import quota_command
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_members
 from balsad.balsadm.texts import Note
 from balsad.server.config.flag_table import FLAGS
@@ -45,7 +45,7 @@ class RestartPlan:
 
 def plan_restart(
     session: ClusterSession,
-    output: Output,
+    output: Reporter,
     cluster: ClusterClient,
     names: Sequence[str],
     settings: Changes,

@@ -32,7 +32,7 @@ from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, 
 from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, read_v2_content
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.errors import RequestError
 from balsad.server.config.versions import level_for
 
@@ -48,7 +48,7 @@ _CLEANS_ZOMBIES: Final = (3, 5, 32)
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UpgradeCheck:
     session: ClusterSession
-    output: Output
+    output: Reporter
     cluster: ClusterClient
     members: Sequence[SurveyedMember]
     target: Release

@@ -9,10 +9,10 @@ from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import Changes
 from balsad.balsadm.operations.upgrade.stored_settings import check_stored_settings
 from balsad.balsadm.operations.upgrade.translation import find_unsupported
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
-def check_next_start(output: Output, changes: Changes, member: Installation, running: str) -> str:
+def check_next_start(output: Reporter, changes: Changes, member: Installation, running: str) -> str:
     """The version that a member, which now reports `running`, must report after a restart with these changes."""
     # balsad's version follows its level. An unknown program may be balsad, which accepts the most settings.
     release = check_installed_program(output, member.host, running) or Release(version=running, balsad="-")

@@ -20,7 +20,7 @@ from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, Upgrad
 from balsad.balsadm.operations.upgrade.records import held_switch, read_records
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import LEVEL, changes_for, find_obstacles
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 def select(members: Sequence[SurveyedMember], names: Sequence[str]) -> list[SurveyedMember]:
@@ -63,7 +63,7 @@ def plan_upgrade(check: UpgradeCheck, journal: Journal, names: Sequence[str], ti
 
 def plan_finalize(
     session: ClusterSession,
-    output: Output,
+    output: Reporter,
     cluster: ClusterClient,
     members: Sequence[SurveyedMember],
     journal: Journal,
@@ -137,7 +137,7 @@ def needs_level(target: Release, members: Sequence[SurveyedMember], configured: 
     return any(series_of(member.version) < target.series for member in members)
 
 
-def _announce(output: Output, cluster: ClusterClient, plan: UpgradePlan, selected: Sequence[SurveyedMember]) -> None:
+def _announce(output: Reporter, cluster: ClusterClient, plan: UpgradePlan, selected: Sequence[SurveyedMember]) -> None:
     for member in selected:
         if member.inspected.installer.reverts_settings:
             output.find("installer-reverts", about=member.name, installer=member.inspected.installer.value)

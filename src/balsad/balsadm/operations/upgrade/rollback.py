@@ -16,7 +16,7 @@ from balsad.balsadm.hosts.files import is_reversible
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.gate import check_ready, is_out_of_service
-from balsad.balsadm.operations.engine.rolling import announce, print_diffs, restarting_member
+from balsad.balsadm.operations.engine.rolling import announce, report_diffs, restarting_member
 from balsad.balsadm.operations.upgrade.cluster_version import OLDEST_DOWNGRADE, has_risen_above
 from balsad.balsadm.operations.upgrade.plan import Action, Setup, Switch, UpgradePlan, plan_switch
 from balsad.balsadm.operations.upgrade.planner import downgrade_needed, select
@@ -28,11 +28,11 @@ from balsad.balsadm.operations.upgrade.translation import (
     changes_to_reverse,
     find_obstacles,
 )
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 
 
 def plan_rollback(
-    output: Output,
+    output: Reporter,
     cluster: ClusterClient,
     members: Sequence[SurveyedMember],
     upgrade: Sequence[Record],
@@ -61,11 +61,11 @@ def plan_rollback(
     if changes and not any(switch.is_down for switch in switches):
         announce(output, check_ready(cluster), changes)
     else:
-        print_diffs(output, changes)
+        report_diffs(output, changes)
     return plan
 
 
-def _check_remaining(output: Output, plan: UpgradePlan, members: Sequence[SurveyedMember]) -> None:
+def _check_remaining(output: Reporter, plan: UpgradePlan, members: Sequence[SurveyedMember]) -> None:
     """Report the members that stay on a newer series, such as one that was upgraded by hand or added later."""
     if not plan.switches:
         return
@@ -99,7 +99,7 @@ def _applied(member: SurveyedMember, upgrade: Sequence[Record]) -> tuple[Record,
     return None
 
 
-def _reverse(output: Output, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
+def _reverse(output: Reporter, member: SurveyedMember, record: Record, switch: Switch, timeout_s: float) -> Switch:
     settings, host, old = member.require_settings(), member.inspected.host, switch.old
     if old.program and not old.is_installed_on(host):
         facts = {"member": member.name, "path": old.program, "release": str(old.release)}

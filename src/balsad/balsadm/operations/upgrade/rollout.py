@@ -56,7 +56,7 @@ class Rollout(RollingOperation[UpgradePlan]):
             yield
         except Problem as problem:
             if self.plan.action != Action.ROLLBACK and self._has_switched():
-                self.runtime.output.note("upgrade.may-roll-back")
+                self.runtime.output.add_note("upgrade.may-roll-back")
                 problem.suggest(*problem.next_commands, "balsadm upgrade --rollback", "balsadm doctor")
             raise
         finally:

@@ -25,7 +25,7 @@ from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
 from balsad.balsadm.survey.inputs import Depth
@@ -51,7 +51,7 @@ DATA_MESSAGES: Final = _DAMAGE_MESSAGES | _OUTDATED_MESSAGES | {_NO_DATA_MESSAGE
 class DataCheck:
     """Each method returns the evidence so far, with what the files show."""
 
-    output: Output
+    output: Reporter
     depth: Depth
     cluster_id: int
     """The cluster that the files should belong to, as in `ServerId`."""
@@ -111,7 +111,7 @@ class DataCheck:
 
     def _read_volume(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
         """Read a pod's files through a helper pod."""
-        self.output.note("pods.reads-volume", pod=host.pod)
+        self.output.add_note("pods.reads-volume", pod=host.pod)
         if obstacle := obstacles.denied_in_pod(host):
             return replace(evidence, data=DataState.PRESENT, obstacle=obstacle)
         evidence = self._read_files(evidence, member, host)

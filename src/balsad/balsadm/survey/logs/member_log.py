@@ -2,7 +2,7 @@
 
 The supervisor is what starts the member, such as systemd or the kubelet. `log_ranking.py` selects the line.
 A visit to a failed member's host calls `diagnose_member`, and the command later prints all results with
-`describe_diagnoses`. An operation that has waited for a member in vain does both with `report_member`.
+`describe_diagnoses`.
 """
 
 from __future__ import annotations
@@ -10,14 +10,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_log
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.output.faults import without_time
-from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_repeated_stop
@@ -158,13 +157,6 @@ def _with_error(diagnosis: MemberDiagnosis, error: LoggedError | None) -> Member
         return diagnosis
     log_line = _safe(_summarize(error.line))
     return replace(diagnosis, log_line=log_line, message_id=error.message_id or "", is_fatal=error.is_fatal)
-
-
-def report_member(output: Output, host: MemberHost) -> dict[str, object]:
-    """Print the diagnosis of a member for which an operation has waited in vain. Returns it for the JSON output."""
-    diagnosis = diagnose_member(host, output.text)
-    output.show_failure(describe_diagnoses([diagnosis], has_way_out=False))
-    return asdict(diagnosis)
 
 
 def _summarize(line: str) -> str:

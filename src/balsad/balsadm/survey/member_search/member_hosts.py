@@ -21,9 +21,11 @@ from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of, on_all
-from balsad.balsadm.output.printer import Output
+from balsad.balsadm.output.report import Detail
+from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+from balsad.balsadm.texts import Note
 
 # ---- 1. which members?
 
@@ -87,12 +89,12 @@ def refuse_host_of_another(host: MemberHost, member: MemberStatus, others: Seque
             raise Problem("host-of-another", code=REFUSED, **facts)
 
 
-def report_data_dir(output: Output, host: MemberHost) -> None:
-    """Print a member's data dir and where that setting was found, unless it comes from the cluster file."""
+def report_data_dir(output: Reporter, host: MemberHost) -> None:
+    """Report a member's data dir and where that setting was found, unless it comes from the cluster file."""
     if not host.source:
         return
     fields = {"member": host.name, "host": host.place, "path": host.data_dir, "source": host.source}
-    output.say_detail("recover.data-lost" if host.is_lost else "recover.data", **fields)
+    output.add_situation(Detail(Note("recover.data-lost" if host.is_lost else "recover.data", fields)))
 
 
 def has_data(host: MemberHost) -> bool:

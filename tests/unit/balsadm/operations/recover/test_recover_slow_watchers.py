@@ -17,4 +17,4 @@ def test_a_member_whose_metrics_url_fails_is_named(monkeypatch):
     await_watchers(ClusterClient(None, None, session), output, [MemberStatus(Member(name="m1"))])
 
     fetch.assert_called_once_with("http://m1:2381", None)
-    output.note.assert_called_once_with("space.watchers-unchecked", member="m1")
+    output.add_note.assert_called_once_with("space.watchers-unchecked", member="m1")
