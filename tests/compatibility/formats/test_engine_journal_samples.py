@@ -11,7 +11,9 @@ import pytest
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.base.stored_command import decode_advice
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.history.lost_objects import LostObjects
@@ -138,7 +140,7 @@ def test_an_abandoned_journal_has_its_baseline_locks_and_command(tmp_path: Path)
     assert journal.is_abandoned
     assert baseline.healthy == (baseline.members[0].id,)
     assert [host.data_dir for host in locked_hosts(journal)] == ["/srv/m1"]
-    assert kind_of(journal)(None, journal).way_forward() == ["balsadm restart"]
+    assert kind_of(journal)(None, journal).way_forward() == [NextCommand("restart")]
 
 
 def load(sample: Path, tmp_path: Path, line_count: int | None = None):
@@ -156,7 +158,7 @@ def test_a_journal_that_ends_at_any_line_has_an_intent_and_a_next_command(sample
         operation = load(sample, tmp_path, line_count)
         assert all(host.name for host in operation.intent().hosts)
         assert isinstance(operation.goal, operation.GOAL)
-        assert operation.way_forward()[0].startswith("balsadm ")
+        assert isinstance(operation.way_forward()[0], NextCommand)
 
 
 def test_plans_have_their_data_version_and_serving_endpoints(tmp_path: Path) -> None:
@@ -255,8 +257,8 @@ def test_a_rebuild_records_the_kubernetes_objects_that_it_loses() -> None:
     stored = {"root": "/k", "missing": ["/k/secrets/shop/a"], "changed": [], "unnamed_count": 2}
 
     assert of_plain(LostObjects, stored).commands("/old") == {
-        "objects.missing": ["balsadm k8s undo secrets a -n shop --etcd-prefix /k --at /old"],
-        "objects.unnamed": ["balsadm diff /k/ --from /old"],
+        "objects.missing": [decode_advice("balsadm k8s undo secrets a -n shop --etcd-prefix /k --at /old")],
+        "objects.unnamed": [decode_advice("balsadm diff /k/ --from /old")],
     }
 
 

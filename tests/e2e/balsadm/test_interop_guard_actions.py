@@ -141,7 +141,7 @@ def test_the_only_member_with_the_last_writes_is_not_replaced(tmp_path, monkeypa
 
         with closing(context.session):
             obstacle = preflight(context, assess(context), Decision(action="member", about="m3"))
-            output = run_balsadm(context, "guard-act", (), *RULES["member"].command, "m3")
+            output = run_balsadm(context, "guard-act", (), *RULES["member"].command.words, "--yes", "m3")
 
         assert "m3" in obstacle
         assert (output["code"], output["findings"][-1]["id"]) == (3, "loss-not-chosen")

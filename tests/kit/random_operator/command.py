@@ -263,7 +263,7 @@ def _note_of(item):
         case Headline():
             return item.note
         case NextStep(condition=Note(text_id, facts)):
-            return Note(text_id, {**facts, "command": item.command})
+            return Note(text_id, {**facts, "command": str(item.command)})
         case Indented() | Detail() | Brief():
             return _note_of(item.item)
     return None

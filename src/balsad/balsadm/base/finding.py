@@ -6,6 +6,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
+from balsad.balsadm.base.next_command import Advice
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
@@ -14,8 +16,8 @@ class Finding:
     id: str
     about: str = ""
     severity: str = "warning"
-    remedy: str
-    otherwise: str = ""
+    remedy: Advice
+    otherwise: Advice = ""
     """The command to run if the remedy does not help."""
     facts: Mapping[str, object] = field(default_factory=dict)
     """A text `finding.ID.STATE` takes precedence over `finding.ID` if `state` is among the facts, and

@@ -1,90 +1,122 @@
-"""`NextCommand`: a command that balsadm suggests, with what it is and whether it changes anything."""
+"""The commands that balsadm suggests, as values. `Output.advice` writes them as the operator must type them.
+
+balsadm("recover member", "n 3")                    balsadm recover member 'n 3'
+chain("mount /data", balsadm("recover"))            mount /data && balsadm recover
+for_cluster(balsadm("doctor"), ["-C", "prod"])      balsadm -C prod doctor
+"""
 
 from __future__ import annotations
 
-import re
-import shlex
+import os
 from collections.abc import Callable, Mapping, Sequence
-from typing import ClassVar, Final
+from dataclasses import dataclass, replace
+from typing import ClassVar, Final, Self, TypeAlias
 
-from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.shell import Quoted, command_line
 from balsad.balsadm.commands import declared
 
 _WITHOUT_CLUSTER: Final = ("cluster", "demo", "explain", "completion", "version")
-_PROGRAM: Final = re.compile(r"(?:^|&& |; )(?:sudo .*?[ /]|sudo )?balsadm ")
 _TAKE_BACKUP: Final = "backup run"
 _LIST_BACKUPS: Final = ("backup list", "backup show")
 READ_BACKUPS: Final = ("recover", "restore", "backup verify", *_LIST_BACKUPS)
 """These commands pass the flags that select the backups on to each other, and to `backup run`."""
 
 
-class NextCommand(str):
-    """A shell command. It is a string, because JSON output, journals and alerts store it as one."""
+@dataclass(frozen=True)
+class NextCommand:
+    """One call of balsadm. It is false if it cannot be typed, because an argument contains a NUL byte."""
 
-    __slots__ = ()
+    subcommand: str
+    """Such as `recover member`; empty for `balsadm` alone."""
+    arguments: tuple[str, ...] = ()
+    selection: tuple[str, ...] = ()
+    """The flags that select its cluster; empty for the cluster of the running command."""
+    sudo: str = ""
+    """What is typed in place of `balsadm` to run it as root."""
 
     @classmethod
-    def of(cls, command: str) -> NextCommand:
-        """Keep the type of a command that has one."""
-        return command if isinstance(command, NextCommand) else cls(command)
+    def of(cls, subcommand: str, *arguments: str | bytes) -> Self:
+        return cls(subcommand).with_arguments(*arguments)
+
+    def __str__(self) -> str:
+        return command_line(Quoted(self.sudo or "balsadm"), *self.words)
+
+    def __bool__(self) -> bool:
+        return bool(str(self))
 
     @property
-    def subcommand(self) -> str:
-        """Such as `recover member`; empty unless this is a single balsadm command."""
-        words = self._words
-        if words[:1] != ["balsadm"] or "&&" in words:
-            return ""
-        words = words[3:] if words[1:2] == ["-C"] else words[1:]
-        words = [word for word in words if not word.startswith("-")]
-        return next((name for count in (2, 1) if (name := " ".join(words[:count])) in declared()), "")
+    def words(self) -> list[str]:
+        """Everything after the program."""
+        return [*self.selection, *self.subcommand.split(), *self.arguments]
 
     @property
     def group(self) -> str:
-        """The first word of the subcommand; of a chain, that of its first command."""
-        return NextCommand(self.partition(" && ")[0]).subcommand.partition(" ")[0]
-
-    @property
-    def description_id(self) -> str:
-        """The text that describes it; empty for another program."""
-        return f"help.{self.subcommand}" if self.subcommand else ""
+        """The first word of the subcommand."""
+        return self.subcommand.partition(" ")[0]
 
     @property
     def changes(self) -> bool:
         """False only if it is known to change nothing."""
-        if not self.subcommand:
-            return True
-        return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self._words)
+        return declared()[self.subcommand].changes and {"--dry-run", "--check", "--help"}.isdisjoint(self.arguments)
 
-    def with_flags(self, flags: Sequence[str]) -> NextCommand:
+    def with_arguments(self, *arguments: str | bytes) -> Self:
+        return replace(self, arguments=(*self.arguments, *map(os.fsdecode, arguments)))
+
+    def with_backup_flags(self, flags: Sequence[str]) -> Self:
         """A command that uses backups gets those of the words `--NAME=VALUE` that it accepts and lacks."""
         if not flags or not self.subcommand.startswith((*READ_BACKUPS, _TAKE_BACKUP)):
             return self
         accepted = {f"--{name}" for name in declared()[self.subcommand].merged_flags.flags}
         if self.subcommand in (*_LIST_BACKUPS, _TAKE_BACKUP):
             accepted.discard("--identity")  # they do not need it, and may warn about it
-        missing = accepted - {word.partition("=")[0] for word in self._words}
-        return NextCommand(" ".join([self, *(quote(flag) for flag in flags if flag.partition("=")[0] in missing)]))
+        missing = accepted - {word.partition("=")[0] for word in self.arguments}
+        return self.with_arguments(*(flag for flag in flags if flag.partition("=")[0] in missing))
 
-    def for_cluster(self, selection: Sequence[str]) -> NextCommand:
-        """Put the flags that select a cluster after the program, unless it is another one or has them already."""
-        program = _PROGRAM.search(self)
-        if program is None or not selection:
-            return self
-        start, arguments, flags = self[: program.end()], self[program.end() :], shlex.join(selection)
-        return self if arguments.startswith(("-C ", f"{flags} ")) else NextCommand(f"{start}{flags} {arguments}")
 
-    def render(self, select_cluster: Callable[[str], str]) -> str:
-        """The command as it must be typed. `select_cluster` adds -C or the connection flags."""
-        if "&&" in self._words and len(parts := re.split(r" && (?=balsadm )", self)) > 1:
-            return " && ".join(NextCommand(part).render(select_cluster) for part in parts)
-        return str(self) if self.group in _WITHOUT_CLUSTER else select_cluster(str(self))
+@dataclass(frozen=True)
+class Chain:
+    """Several commands on one line."""
 
-    @property
-    def _words(self) -> list[str]:
-        try:
-            return shlex.split(re.sub(r"^sudo (\S*/)?balsadm ", "balsadm ", self))
-        except ValueError:  # an operator's own command need not be one that shlex accepts
-            return []
+    parts: tuple[Advice, ...]
+    separator: str
+
+    def __str__(self) -> str:
+        return self.separator.join(map(str, self.parts))
+
+    def map(self, change: Callable[[Advice], Advice]) -> Chain:
+        return replace(self, parts=tuple(map(change, self.parts)))
+
+
+Advice: TypeAlias = NextCommand | Chain | str
+"""A string is printed as it is: a command of another program, or a line of a file. It is empty for no advice."""
+
+balsadm: Final = NextCommand.of
+
+
+def chain(*commands: Advice, separator: str = " && ") -> Advice:
+    """Join the commands that are not empty."""
+    if all(isinstance(command, str) for command in commands):
+        return separator.join(str(command) for command in commands if command)
+    parts = tuple(command for command in commands if command)
+    return parts[0] if len(parts) == 1 else Chain(parts, separator)
+
+
+def first_command(advice: Advice) -> NextCommand | str:
+    return first_command(advice.parts[0]) if isinstance(advice, Chain) else advice
+
+
+def for_cluster(advice: Advice, selection: Sequence[str]) -> Advice:
+    """Give these flags to each call of balsadm that works on a cluster and has not selected one."""
+    if isinstance(advice, Chain):
+        return advice.map(lambda part: for_cluster(part, selection))
+    if isinstance(advice, str) or advice.selection or advice.group in _WITHOUT_CLUSTER:
+        return advice
+    return replace(advice, selection=tuple(selection))
+
+
+def of_cluster(advice: Advice, name: str) -> Advice:
+    """Return it for the cluster with this name, wherever it is typed."""
+    return for_cluster(advice, ["-C", name] if name else [])
 
 
 class HostChange(NextCommand):
@@ -92,7 +124,7 @@ class HostChange(NextCommand):
 
     pods_text_id: ClassVar[str]
     """The text that takes its place there."""
-    flags = ""
+    etcd_flags = ""
     """The flags of etcd that it sets."""
 
 
@@ -108,19 +140,20 @@ class ReplicaChange(HostChange):
     pods_text_id = "pods.advice.replicas"
 
 
+@dataclass(frozen=True)
 class SettingChange(HostChange):
     pods_text_id = "pods.advice.settings"
-
-    def setting(self, values: Mapping[str, object]) -> SettingChange:
-        self.flags = " ".join(quote(f"--{name}={value}") for name, value in values.items())
-        return self
+    etcd_flags: str = ""
 
 
-def restart_with(values: Mapping[str, object], *members: str) -> SettingChange:
-    """The command that restarts these members, or all, with other settings."""
-    arguments = [word for name, value in values.items() for word in ("--set", f"{name}={value}")]
-    return SettingChange(command_line("balsadm", "restart", *members, *arguments)).setting(values)
+def restart_with(values: Mapping[str, object], *arguments: str) -> SettingChange:
+    """The command that restarts the members in `arguments`, or all, with other settings."""
+    settings = [word for name, value in values.items() for word in ("--set", f"{name}={value}")]
+    etcd_flags = command_line(*(f"--{name}={value}" for name, value in values.items()))
+    return SettingChange("restart", (*arguments, *settings), etcd_flags=etcd_flags)
 
 
-class MembershipEdit(NextCommand):
+class MembershipEdit(str):
     """A command of etcdctl, or a line of a file, that concerns the member list or the cluster's ID."""
+
+    __slots__ = ()

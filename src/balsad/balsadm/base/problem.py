@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, Final, Self
 
-from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.base.next_command import Advice, Chain, NextCommand
 from balsad.base.go.errors import reason as reason
 
 FAILED: Final = 1
@@ -30,16 +30,18 @@ class Problem(Exception):
         super().__init__(f"{id}: " + ", ".join(f"{name}={value}" for name, value in facts.items()))
         self.id = id
         self.code = code
-        self.facts = facts
-        self.next_commands: tuple[NextCommand, ...] = ()
+        self.commands = {name: value for name, value in facts.items() if isinstance(value, NextCommand | Chain)}
+        """The facts that are commands. `facts` has them as lines, because it is stored as JSON."""
+        self.facts = facts | {name: str(command) for name, command in self.commands.items()}
+        self.next_commands: tuple[Advice, ...] = ()
         self.way_out: Mapping[str, object] = {}
         """The fields of the situation from which the next commands come; empty if they are the problem's own."""
         self.knows_cause = False
         """Whether its next commands rest on more than a survey sees, so that no situation replaces them."""
 
-    def suggest(self, *commands: str) -> Self:
+    def suggest(self, *commands: Advice) -> Self:
         """Name the commands to run next, best first, in place of those in `texts/commands.py`."""
-        self.next_commands = tuple(map(NextCommand.of, commands))
+        self.next_commands = commands
         return self
 
 

@@ -7,6 +7,12 @@ import shlex
 from collections.abc import Mapping, Sequence
 
 
+class Quoted(str):
+    """Text that is already written for a shell."""
+
+    __slots__ = ()
+
+
 def command_line(*words: str | bytes) -> str:
     """The words as one command. Empty if a word contains a NUL byte, which no program can receive as an argument."""
     texts = [os.fsdecode(word) for word in words]
@@ -27,6 +33,8 @@ def etcdctl_command(endpoints: Sequence[str], credentials: Mapping[str, str], *a
 
 def quote(word: str | bytes) -> str:
     """One argument. Control characters and invalid UTF-8 are written with `printf`, so that they can be copied."""
+    if isinstance(word, Quoted):
+        return word
     text = os.fsdecode(word)
     if text.isprintable():
         return shlex.quote(text)

@@ -10,7 +10,7 @@ A command reaches the cluster through `context.session` and reports through `con
     output.note("backup.waits", seconds=3)            progress on standard error
     output.table(("member", "role"), rows)            columns, by the IDs `column.member` and `column.role`
     output.result["revision"] = 48211907              a field of the JSON object
-    output.find("cert-expiry", about="etcd02", remedy="balsadm doctor cert-expiry", days=12)
+    output.find("cert-expiry", about="etcd02", remedy=balsadm("doctor", "cert-expiry"), days=12)
                                                       a finding; with severity="error" the command fails
     raise Problem("no-target", code=USAGE, ...)       ends the command with the text `problem.no-target`
     context.confirm(steps)                            before a change: shows the plan, handles --dry-run and --yes

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from balsad.balsadm.base.next_command import Advice, NextCommand
 from balsad.balsadm.base.problem import PARTLY, Problem
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.invocation.context import Context
@@ -30,7 +31,11 @@ def add_way_out(context: Context, problem: Problem) -> None:
         with output.muted():
             facts = take_survey(context, Depth.FAILED_HOSTS).facts
         situation = situation_of(facts, context.args[0] if context.args else "")
-        refused = output.retry_command.removesuffix(" --dry-run")
-        if situation.command not in ("", refused):
+        if situation.command and not _is_same(situation.command, output.retry_command):
             problem.way_out = situation.fields
             problem.suggest(*(command for command in (situation.command, situation.otherwise) if command))
+
+
+def _is_same(advice: Advice, refused: NextCommand) -> bool:
+    arguments = tuple(word for word in refused.arguments if word != "--dry-run")
+    return isinstance(advice, NextCommand) and (advice.subcommand, advice.arguments) == (refused.subcommand, arguments)

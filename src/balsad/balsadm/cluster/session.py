@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.next_command import (
-    NextCommand,
+    Advice,
+    for_cluster,
+    of_cluster,
 )
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
 from balsad.ctl.console import Console, Failure
@@ -279,17 +281,25 @@ class ClusterSession:
         endpoints = self.client.endpoints if is_discovered else connection.endpoints
         return routes.etcdctl(endpoints, connection.etcdctl_credentials, *arguments)
 
-    def for_this_cluster(self, command: str) -> str:
-        """Add this command's cluster and credentials to a printed command. It will ask for the password."""
+    def for_this_cluster(self, command: Advice) -> str:
+        """Write a command with this command's cluster and credentials."""
+        return str(for_cluster(command, self.selection()))
+
+    def for_any_machine(self, command: Advice) -> str:
+        """Write a command with the cluster's name, for a reader whose machine may have another default."""
+        return str(of_cluster(command, self.connection.name))
+
+    def selection(self) -> list[str]:
+        """The flags that give this command's cluster and credentials to another. That will ask for the password."""
         address = given_flags(self._flags, "cluster", "endpoints", "discovery-srv", *KUBERNETES_FLAGS)
         login = given_flags(self._flags, "cacert", "cert", "key", "insecure-skip-tls-verify")
         login += [flag.partition(":")[0] for flag in given_flags(self._flags, "user")]
         if not (address or login):
-            return command
+            return []
         named = self._flags.text("cluster")
         with suppress(Problem):  # the command may be suggested because the connection's settings are wrong
             named = named or ("" if given_flags(self._flags, "kubernetes") else self.connection.name)
-        return NextCommand(command).for_cluster([*(["-C", named] if named else address), *login])
+        return [*(["-C", named] if named else address), *login]
 
 
 def given_flags(flags: FlagSet, *names: str) -> list[str]:
@@ -301,8 +311,3 @@ def given_flags(flags: FlagSet, *names: str) -> list[str]:
             values = flags.texts(name) if isinstance(flag.value, list) else [flag.text()]
             arguments += [f"--{name}={value}" for value in values]
     return arguments
-
-
-def of_cluster(command: str, name: str) -> str:
-    """A command of ours, for this cluster wherever it is typed."""
-    return NextCommand(command).for_cluster(["-C", name] if name else [])

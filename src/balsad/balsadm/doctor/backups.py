@@ -16,9 +16,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.doctor.gather import with_unread
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
@@ -95,9 +95,9 @@ def _describe_backup(backup: Backup) -> BackupFacts:
     )
 
 
-def _after_mounting(url: str) -> str:
+def _after_mounting(url: str) -> NextCommand:
     """Return the command that tests a remounted target. `backup check` would accept a bare mount point."""
-    return command_line("balsadm", "backup", "run", "--target", redact(url))
+    return balsadm("backup run", "--target", redact(url))
 
 
 def _is_loss_handled(loss: Finding, health: BackupHealth, facts: Facts) -> bool:
@@ -141,18 +141,18 @@ def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings
     except Problem as problem:
         cause = problem.id
         reason = text(f"problem.{problem.id}", **problem.facts)
-        remedy = command_line("balsadm", "backup", "check", "--target", url)
+        remedy = balsadm("backup check", "--target", url)
     else:
         facts = replace(facts, copy_health=health)
         if (failure := copy_failure(health, facts.now)) is None:
             return facts
         cause = failure.id
         reason = without_advice(text.finding(failure.id, failure.about, failure.facts))
-        action = ("verify", "--all") if cause == "backup-damaged" else ("run",)
-        remedy = command_line("balsadm", "backup", *action, "--target", url)
+        action = ("backup verify", "--all") if cause == "backup-damaged" else ("backup run",)
+        remedy = balsadm(*action).with_arguments("--target", url)
 
     if cause in _FIXED_BY_PROTECT:
-        remedy = "balsadm protect"
+        remedy = balsadm("protect")
     elif cause == _NOT_MOUNTED:
         remedy = _after_mounting(url)
     fields = {"url": url, "cause": cause, "reason": reason}

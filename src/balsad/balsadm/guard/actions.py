@@ -16,8 +16,8 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import PARTLY, REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.doctor.health import initial_facts
 from balsad.balsadm.guard import state
@@ -242,12 +242,18 @@ class Actions:
         def alert(id: str, action: ActionRecord, about: str = "") -> Alert:
             texts = self._context.text
             text = texts(f"finding.{id}", action=action_text(texts, action), host=action.host)
-            return Alert(id=id, about=about, text=text, remedy="balsadm guard resume")
+            return Alert(
+                id=id, about=about, text=text, remedy=self._context.session.for_any_machine(balsadm("guard resume"))
+            )
 
         alerts = [alert("guard-failed", action, f"{action.action} {action.about}".strip()) for action in journal.failed]
         if journal.stopped is not None:
             stopped = alert("guard-stopped", journal.stopped)
-            alerts.append(replace(stopped, severity=ERROR, otherwise="balsadm recover resume"))
+            alerts.append(
+                replace(
+                    stopped, severity=ERROR, otherwise=self._context.session.for_any_machine(balsadm("recover resume"))
+                )
+            )
         if journal.open is not None and now - journal.open.at > _OVERDUE_S:
             alerts.append(alert("guard-unended", journal.open))
         return alerts
@@ -255,10 +261,12 @@ class Actions:
     def _obstacle_alert(self, decision: Decision, reason: str) -> Alert:
         texts = self._context.text
         text = texts("finding.guard-obstacle", action=action_text(texts, decision), reason=reason)
-        remedy = command_line("balsadm", *(word for word in _command_args(decision) if word != "--yes"))
+        remedy = _command(decision)
         if decision.action == MEMBER:  # replacing it may be the wrong repair
-            remedy = "balsadm recover"
-        return Alert(id="guard-obstacle", about=decision.key, text=text, remedy=remedy)
+            remedy = balsadm("recover")
+        return Alert(
+            id="guard-obstacle", about=decision.key, text=text, remedy=self._context.session.for_any_machine(remedy)
+        )
 
     def _announce_result(self, action: ActionRecord, outcome: ActionOutcome) -> None:
         """Failures are not announced here: they stay open as alerts until they are acknowledged."""
@@ -315,7 +323,7 @@ class Actions:
             if due.action == COMPACTION:
                 outcome = self._compact(due.revision)
             else:
-                outcome = self._run_command(_command_args(due), lock)
+                outcome = self._run_command(_command(due, "--yes").words, lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
 
     def _preflight(self, facts: ClusterView, due: Decision) -> str:
@@ -400,8 +408,8 @@ class Actions:
                 return  # the next start closes the entry
 
 
-def _command_args(decision: Decision) -> list[str]:
-    return [*RULES[decision.action].command, *filter(None, [decision.about])]
+def _command(decision: Decision, *flags: str) -> NextCommand:
+    return RULES[decision.action].command.with_arguments(*flags, *filter(None, [decision.about]))
 
 
 def lock_machine(cluster: str) -> socket.socket:

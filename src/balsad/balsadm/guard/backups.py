@@ -13,9 +13,9 @@ from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
 from balsad.balsadm.backup.formats.guard_records import Role
 from balsad.balsadm.backup.protection.findings import CHECK_TARGET, load_guards, remedy_for
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.guard.alerts import ERROR, Alert
 from balsad.balsadm.guard.history import Timings
@@ -38,9 +38,9 @@ _BACKUP: Final = "guard-backup"
 _VERIFICATION: Final = "guard-verify"
 _RESTORE_TEST: Final = "guard-drill"
 _REMEDIES: Final = {
-    _BACKUP: "balsadm backup run",
-    _VERIFICATION: "balsadm backup list",
-    _RESTORE_TEST: "balsadm backup verify --restore-test",
+    _BACKUP: balsadm("backup run"),
+    _VERIFICATION: balsadm("backup list"),
+    _RESTORE_TEST: balsadm("backup verify", "--restore-test"),
 }
 _FOR_ONE_TARGET: Final = frozenset({*_REMEDIES.values(), CHECK_TARGET})
 """The remedies that take --target. With it, `protect` would replace the first target."""
@@ -100,8 +100,14 @@ class Backups:
 
     def _about_copy(self, alert: Alert, url: str) -> Alert:
         text = self._context.text("finding.backup-copy-failing", url=url, reason=alert.text)
-        remedy = f"{alert.remedy} --target {quote(url)}" if alert.remedy in _FOR_ONE_TARGET else alert.remedy
-        return replace(alert, id=COPY_FAILING, text=text, remedy=remedy)
+        return replace(alert, id=COPY_FAILING, text=text)
+
+    def _remedy(self, command: NextCommand) -> str:
+        context = self._context
+        with suppress(Problem):  # `doctor` reports invalid settings.
+            if command in _FOR_ONE_TARGET and context.selects_copy and context.has_target:
+                command = command.with_arguments("--target", redact(context.backups.copy_url))
+        return context.session.for_any_machine(command)
 
     def _alerts(self, now: float) -> list[Alert]:
         texts, archiver, alerts = self._context.text, self._archiver, []
@@ -123,13 +129,15 @@ class Backups:
                     id=STALLED,
                     severity=ERROR,
                     text=text,
-                    remedy=remedy_for(failure.id if failure else "", self._context.session.connection.user_name),
+                    remedy=self._remedy(
+                        remedy_for(failure.id if failure else "", self._context.session.connection.user_name)
+                    ),
                 )
             )
         for id, remedy in _REMEDIES.items():
             if reason := self._failures[id]:
                 text = texts(f"finding.{id}", reason=reason)
-                alerts.append(Alert(id=id, severity=ERROR, text=text, remedy=remedy))
+                alerts.append(Alert(id=id, severity=ERROR, text=text, remedy=self._remedy(remedy)))
         return alerts
 
     def forget_failures(self, ids: Iterable[str]) -> None:

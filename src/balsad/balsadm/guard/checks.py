@@ -8,8 +8,9 @@ from dataclasses import replace
 from typing import Any, Final
 
 from balsad.balsadm.backup.protection.findings import remedy_for
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.session import of_cluster
+from balsad.balsadm.base.stored_command import decode_advice
 from balsad.balsadm.doctor.checks import CHECKS, RESOURCES, Alerting, with_alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
@@ -29,8 +30,12 @@ def run_check(context: Context) -> CheckResult:
     try:
         report = run_balsadm(context, "guard-look", CONNECTION, "doctor", "--skip-hosts", timeout_s=_TIMEOUT_S)
     except Problem as problem:
-        failure = Alert(id="guard-look", text=problem_text(context.text, problem), remedy="balsadm doctor")
-        return CheckResult(now=now, found=for_cluster(context, [failure]), is_blind=True)
+        failure = Alert(
+            id="guard-look",
+            text=problem_text(context.text, problem),
+            remedy=context.session.for_any_machine(balsadm("doctor")),
+        )
+        return CheckResult(now=now, found=[failure], is_blind=True)
     news, silent = with_alerting(Alerting.ALSO_AS_INFO), with_alerting(Alerting.SILENT_MEMBER)
     findings = [finding for finding in report["findings"] if finding["severity"] != "info" or finding["id"] in news]
     causes = [_to_alert(context, finding, findings) for finding in findings if "cause" not in finding]
@@ -40,7 +45,7 @@ def run_check(context: Context) -> CheckResult:
     unread_hosts = [source["about"] for source in sources if source["source"] == RESOURCES]
     return CheckResult(
         now=now,
-        found=for_cluster(context, causes),
+        found=causes,
         symptoms=frozenset(alert_key(finding["id"], finding["about"]) for finding in findings if "cause" in finding),
         unchecked=frozenset(id for id, check in CHECKS.items() if unread.intersection(check.needs)),
         unexamined=frozenset((id, name) for id in CHECKS if RESOURCES in CHECKS[id].needs for name in unread_hosts),
@@ -56,7 +61,7 @@ def finding_keys(result: CheckResult) -> frozenset[Key]:
 
 def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Mapping[str, Any]]) -> Alert:
     id, about = alert_key(finding["id"], finding["about"])
-    remedy = finding["remedy"]
+    remedy = decode_advice(finding["remedy"])
     if id == "wrong-password":  # `doctor` cannot know that it is a guard's saved password.
         remedy = remedy_for(id, context.session.connection.user_name)
     elif finding["facts"].get("situation", {}).get("id") == SituationId.MAJORITY_ABSENT:
@@ -69,8 +74,8 @@ def _to_alert(context: Context, finding: Mapping[str, Any], others: Iterable[Map
         about=about,
         severity=finding["severity"],
         text=finding_text(context, dict(finding)),
-        remedy=remedy,
-        otherwise=finding.get("otherwise", ""),
+        remedy=context.session.for_any_machine(remedy),
+        otherwise=context.session.for_any_machine(decode_advice(finding.get("otherwise", ""))),
         facts=finding["facts"],
         details=details,
     )
@@ -110,12 +115,3 @@ def without_missing_copy(result: CheckResult) -> CheckResult:
     pending = [alert for alert in result.found if alert.facts.get("cause") in causes]
     alerts = [alert for alert in result.found if alert not in pending]
     return replace(result, found=alerts, unchecked=result.unchecked | {alert.id for alert in pending})
-
-
-def for_cluster(context: Context, alerts: Iterable[Alert]) -> list[Alert]:
-    """Name the cluster in each command: the reader's machine may have another default."""
-    name = context.session.connection.name
-    return [
-        replace(alert, remedy=of_cluster(alert.remedy, name), otherwise=of_cluster(alert.otherwise, name))
-        for alert in alerts
-    ]

@@ -25,6 +25,7 @@ from balsad.balsadm.backup.coordination.runner import load_runner
 from balsad.balsadm.backup.formats.generations import OUTDATED
 from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.protection.sheet import STALE_SHEET, refresh_sheet, stale_sheet
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.guard import checks, state
@@ -166,7 +167,14 @@ class Guard:
         if (error := self._config.error) is not None:
             texts = self._context.text
             text = texts("finding.guard-config", reason=problem_text(texts, error))
-            own.append(Alert(id="guard-config", about=socket.gethostname(), text=text, remedy="balsadm guard status"))
+            own.append(
+                Alert(
+                    id="guard-config",
+                    about=socket.gethostname(),
+                    text=text,
+                    remedy=self._context.session.for_any_machine(balsadm("guard status")),
+                )
+            )
         if any(alert.key == (OUTDATED, socket.gethostname()) for alert in result.found):
             own = [alert for alert in own if alert.id not in (STALLED, COPY_FAILING)]  # It stands by on purpose.
         result = _without_outside_view(result, is_stalled=any(alert.id == STALLED for alert in own))
@@ -179,7 +187,7 @@ class Guard:
         if (STALLED, "") in symptoms:  # No changes are stored, so the cause is more than a warning.
             found = [replace(one, severity=ERROR) if one.id in _NO_BACKUPS else one for one in result.found]
             result = replace(result, found=found)
-        own_alerts = checks.for_cluster(self._context, (alert for alert in own if alert.key not in symptoms))
+        own_alerts = [alert for alert in own if alert.key not in symptoms]
         # About the second target, this guard's own error says more than the warning of `doctor`.
         alerts = {alert.key: alert for alert in (*result.found, *own_alerts)}
         return replace(result, found=list(alerts.values()), symptoms=result.symptoms | symptoms)
@@ -196,7 +204,14 @@ class Guard:
             self._log.problem(problem)
             facts = {"path": stale_sheet(session)}
             text = self._context.text(f"finding.{STALE_SHEET}", **facts)
-            return [Alert(id=STALE_SHEET, text=text, remedy="balsadm protect", facts=facts)]
+            return [
+                Alert(
+                    id=STALE_SHEET,
+                    text=text,
+                    remedy=self._context.session.for_any_machine(balsadm("protect")),
+                    facts=facts,
+                )
+            ]
         return []
 
     def _save(self, now: float) -> None:

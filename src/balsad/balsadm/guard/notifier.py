@@ -9,8 +9,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final, TypeVar
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import ERROR, Alert, AlertTracker, CheckResult, Notification
@@ -95,7 +95,7 @@ class Notifier:
         alerts = []
         for name, error in self._long_outages().items():
             text = self._context.text("finding.guard-channel", channel=name, reason=error.facts["reason"])
-            remedy = of_cluster("balsadm guard test", self._context.session.connection.name)
+            remedy = self._context.session.for_any_machine(balsadm("guard test"))
             alerts.append(Alert(id=_CHANNEL_ALERT, about=name, text=text, remedy=remedy))
         return alerts
 

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.guard.history import ClusterView, History, Member, Timings
 from balsad.balsadm.guard.journal import LogState, Reason
 
@@ -88,13 +89,13 @@ class Rule:
     """At least one decision: `needed(...)`, or a `Decision` without `need`."""
     blockers: Callable[[RuleInputs, str], Iterator[Reason]]
     """What blocks this action on this member, in addition to what blocks every action."""
-    command: tuple[str, ...]
-    """The arguments of balsadm, to which the member's name is appended. Empty for compaction, which is one request."""
+    command: NextCommand
+    """The guard appends --yes and the member's name. Compaction is one request, and has no subcommand."""
 
     @property
     def title(self) -> str:
         """The action's name in `balsadm audit`."""
-        return " ".join(word for word in self.command if word != "--yes").replace("=", " ") or "compact"
+        return " ".join(self.command.words).replace("=", " ") or "compact"
 
 
 def parse_hours(text: str) -> Hours:
@@ -302,19 +303,19 @@ def _leader_blockers(inputs: RuleInputs, name: str) -> Iterator[Reason]:
 
 
 RULES: Final[Mapping[str, Rule]] = {
-    MEMBER: Rule(find=_find_lost_members, blockers=_member_blockers, command=("recover", "member", "--yes")),
-    SPACE: Rule(find=_find_full_database, blockers=_space_blockers, command=("recover", "space", "--yes")),
-    COMPACTION: Rule(find=_find_old_revisions, blockers=unhealthy_members, command=()),
+    MEMBER: Rule(find=_find_lost_members, blockers=_member_blockers, command=balsadm("recover member")),
+    SPACE: Rule(find=_find_full_database, blockers=_space_blockers, command=balsadm("recover space")),
+    COMPACTION: Rule(find=_find_old_revisions, blockers=unhealthy_members, command=balsadm("")),
     DEFRAGMENTATION: Rule(
-        find=_find_fragmentation, blockers=unhealthy_members, command=("recover", "space", "--keep=all", "--yes")
+        find=_find_fragmentation, blockers=unhealthy_members, command=balsadm("recover space", "--keep=all")
     ),
     # An unhealthy member does not block a renewal: its certificate may be the cause, and no running member restarts.
     CERTIFICATES: Rule(
         find=_find_expiring_certificates,
         blockers=lambda _situation, _about: iter(()),
-        command=("certs", "renew", "--within=30d", "--yes"),
+        command=balsadm("certs renew", "--within=30d"),
     ),
-    LEADER: Rule(find=_find_slow_leader, blockers=_leader_blockers, command=("recover", "leader", "--yes")),
+    LEADER: Rule(find=_find_slow_leader, blockers=_leader_blockers, command=balsadm("recover leader")),
 }
 """In order of urgency: the first action that is due begins."""
 ACTIONS: Final = tuple(RULES)

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.history.comparison import Side
 from balsad.balsadm.history.object_layout import NAMESPACES, ObjectLayout
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
@@ -31,14 +31,14 @@ class LostObjects:
     """Both sides have them, and the copy has changed them."""
     unnamed_count: int
 
-    def commands(self, copy: str) -> dict[str, list[str]]:
+    def commands(self, copy: str) -> dict[str, list[NextCommand]]:
         """The commands for the copy of this name, by the ID of the text that says when to run them."""
         commands = {
             "objects.missing": [self._undo_command(key, copy) for key in self.missing],
-            "objects.changed": [command_line("balsadm", "rollback", key, "--to", copy) for key in self.changed],
+            "objects.changed": [balsadm("rollback", key, "--to", copy) for key in self.changed],
         }
         if self.unnamed_count:
-            commands["objects.unnamed"] = [command_line("balsadm", "diff", f"{self.root}/", "--from", copy)]
+            commands["objects.unnamed"] = [balsadm("diff", f"{self.root}/", "--from", copy)]
         return {text_id: lines for text_id, lines in commands.items() if lines}
 
     def next_steps(self, copy: str, *, can_wait: bool = False) -> Iterator[NextStep]:
@@ -46,12 +46,12 @@ class LostObjects:
             yield NextStep.of(text_id, first, can_wait=can_wait, name=copy, count=self.unnamed_count)
             yield from (NextStep(None, command, can_wait) for command in others)
 
-    def _undo_command(self, key: str, copy: str) -> str:
+    def _undo_command(self, key: str, copy: str) -> NextCommand:
         directory, namespace, name = directory_of(key, self.root)
         flags = ["-n", namespace] if namespace else []
         if self.root != ROOT:
             flags += ["--etcd-prefix", self.root]
-        return command_line("balsadm", "k8s", "undo", kind_name(directory), name, *flags, "--at", copy)
+        return balsadm("k8s undo", kind_name(directory), name, *flags, "--at", copy)
 
 
 def find_lost_objects(copy: Side) -> LostObjects | None:

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterable, Container, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, Problem
 from balsad.balsadm.cluster.paging import is_too_large
 from balsad.balsadm.history.changes import Difference
@@ -168,7 +169,7 @@ async def try_transaction(client: Client, batch: Sequence[KeyWrite], conditions:
             raise
         if len(batch) == 1:
             key = batch[0].key.decode(errors="backslashreplace")
-            command = f"balsadm restart --set max-request-bytes={batch[0].size + TXN_BYTES}"
+            command = balsadm("restart", "--set", f"max-request-bytes={batch[0].size + TXN_BYTES}")
             raise Problem("value-too-large", code=PARTLY, key=key, command=command).suggest(command) from error
     return False
 

@@ -25,9 +25,9 @@ from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, R
 from balsad.balsadm.backup.restore_points.recency import counterpart, is_abandoned
 from balsad.balsadm.backup.restore_points.resolver import latest_timeline, resolve
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem, ignored
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.output.reporter import Reporter
 
 T = TypeVar("T")
@@ -187,7 +187,7 @@ def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: 
 
 
 def _mention_other_points(output: Reporter, url: str) -> None:
-    command = output.advice(command_line("balsadm", "backup", "list", "--target", url))
+    command = output.advice(balsadm("backup list", "--target", url))
     output.note_once("restore.target-older", url=url, command=command)
 
 

@@ -9,8 +9,8 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
@@ -70,9 +70,9 @@ def require_intact_files(member: Installation) -> None:
         return  # the operations that stop such a member save a snapshot first
     if missing:
         # A defragmentation writes the open database to a new file. The repair of a log depends on the other members.
-        arguments = ("space", "--keep", "all") if missing == "db" else ()
+        command = balsadm("recover space", "--keep", "all") if missing == "db" else balsadm("recover")
         facts = {"member": host.name, "host": host.place, "path": paths[missing]}
-        raise Problem("files-deleted", code=REFUSED, command=command_line("balsadm", "recover", *arguments), **facts)
+        raise Problem("files-deleted", code=REFUSED, command=command, **facts)
 
 
 def _require_listeners(host: MemberHost, pid: str, values: Mapping[str, str], endpoints: Sequence[str]) -> None:

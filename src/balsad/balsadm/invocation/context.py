@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.balsadm.base.next_command import READ_BACKUPS
+from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand
 from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
@@ -44,7 +44,7 @@ class Context:
     def __init__(self, command: Command, console: Console, texts: Texts, name: str) -> None:
         self.command = command
         self.name = name
-        self.line = ""
+        self.line: NextCommand | None = None
         """Its command line, if it is a step of another command."""
         self.flags = command.merged_flags
         self.args = self.flags.args
@@ -207,7 +207,7 @@ class Context:
         self.output.show_plan(steps)
         is_automatic = self.flags.on("yes") and not self.flags.on("dry-run")
         if is_automatic and not self._yes_accepts_loss and may_lose_writes(self.output.result):
-            raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command)
+            raise ConsentMissing("loss-not-chosen", code=REFUSED).suggest(self.line or self.output.retry_command or "")
         if self.flags.on("dry-run"):
             self.output.show(Report(result=[Note("plan.dry-run", {})]))
             raise Done

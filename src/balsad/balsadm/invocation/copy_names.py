@@ -16,8 +16,8 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from typing import Final, TypeVar
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history import State
 from balsad.balsadm.history.data_dir import db_file_in, member_dir, readable_part
 from balsad.balsadm.history.points import BACKUP, FILE, open_state
@@ -54,7 +54,7 @@ def opened_copy(
                     raise
                 if needs_log:
                     if member == path and "/" in name and db_file_in(path):
-                        problem.suggest(command_line("balsadm", "restore", f"{name}/snap/db", "--dry-run"))
+                        problem.suggest(balsadm("restore", f"{name}/snap/db", "--dry-run"))
                     raise
                 source = OpenedSource(files.enter_context(readable_part(path)), path, path)
                 sources.output.find("log-not-applied", about=name)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Final
@@ -22,7 +21,7 @@ _ANSWERS: Final = ("gone", "from", "address", "members")
 class _StepContext(Context):
     """It shares the cluster, the report and the common flags with `recover`."""
 
-    def __init__(self, parent: Context, command: Command, line: str) -> None:
+    def __init__(self, parent: Context, command: Command, line: NextCommand) -> None:
         flags = command.merged_flags.flags
         has_own_login = flags["user"].changed
         for name, flag in flags.items():
@@ -62,8 +61,8 @@ class DelegatedContext(_StepContext):
 class ChosenContext(_StepContext):
     """A printed command that the operator has selected in a terminal, such as a merge."""
 
-    def __init__(self, parent: Context, line: str) -> None:
-        command, arguments = make_root().find(shlex.split(line)[1:])
+    def __init__(self, parent: Context, line: NextCommand) -> None:
+        command, arguments = make_root().find(line.words)
         command.merged_flags.parse(arguments)
         super().__init__(parent, command, line)
-        self.changes = NextCommand(line).changes
+        self.changes = line.changes

@@ -17,8 +17,8 @@ from datetime import UTC, datetime
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected, make_client
 from balsad.balsadm.cluster.identity import Occupant, identify
@@ -176,7 +176,7 @@ def _several_clusters(
     for first, *_ in clusters:
         name, endpoints = first.server.name, ",".join(endpoints_from_here(first))
         state = "running" if first.is_running else "stopped"
-        selecting = command_line("balsadm", *command.removeprefix("balsadm").split(), f"--endpoints={endpoints}")
+        selecting = balsadm("" if command == "balsadm" else command, f"--endpoints={endpoints}")
         lines.append(texts(f"detected.{state}", member=name, source=first.source, command=selecting))
         listed.append({"member": name, "source": first.source, "endpoints": endpoints, "running": first.is_running})
     for finding in (conflict.finding for conflict in port_conflicts(members)):

@@ -6,8 +6,9 @@ import os
 from contextlib import suppress
 from typing import Final
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sudo import program_for_sudo
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.invocation.context import Context
@@ -60,7 +61,7 @@ def _needs_root(context: Context, path: str, code: int) -> Problem:
     return Problem("needs-root", code=code, path=path).suggest(command)
 
 
-def _with_sudo(context: Context) -> str:
+def _with_sudo(context: Context) -> NextCommand:
     """The output adds the flags that select the cluster."""
     words = ["sudo"]
     if variables := sorted(name for name in os.environ if name.startswith(_VARIABLES) and name != "ETCDCTL_API"):
@@ -69,5 +70,5 @@ def _with_sudo(context: Context) -> str:
         words.append(f"BALSAD_CONFIG={quote(os.path.abspath(cluster.path))}")
     own = [name for name in context.flags.flags if name not in context.command.root.persistent_flags.flags]
     flags = [word for name in own for word in context.as_typed(name)]
-    arguments = command_line(*context.command.path.split()[1:], *context.args, *flags)
-    return " ".join([*words, program_for_sudo(), arguments]).rstrip()
+    subcommand = " ".join(context.command.path.split()[1:])
+    return NextCommand(subcommand, (*context.args, *flags), sudo=" ".join([*words, program_for_sudo()]))

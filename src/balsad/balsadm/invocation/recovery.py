@@ -16,8 +16,8 @@ from typing import Final, Protocol
 from balsad.balsadm.backup.members.access import BackupNotPermitted, require_backup_access
 from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
@@ -143,7 +143,7 @@ class Recovery:
         if self.answers.source and not self.has_used_source:
             unused = Problem("source-unused", code=REFUSED, source=self.answers.source)
             if all(member.name != self.answers.source for member in report.facts.members):
-                command = command_line("balsadm", "restore", self.answers.source, "--dry-run")
+                command = balsadm("restore", self.answers.source, "--dry-run")
                 self.output.show(Report(next_steps=[NextStep.of("recover.restore-instead", command)]))
                 unused.suggest(command)
             raise unused
@@ -234,7 +234,7 @@ class Recovery:
         if not answer.changes:  # it has shown something, and the question is still open
             return True
         self.output.adopt(step)
-        self.steps.append({"command": answer.line, "action": None, "code": step.code, "result": step.result})
+        self.steps.append({"command": str(answer.line), "action": None, "code": step.code, "result": step.result})
         has_taken_over = answer.name == self.context.name
         return not (step.code or has_taken_over or self.context.flags.on("dry-run"))
 
@@ -292,7 +292,7 @@ class Recovery:
                 self.attempted.discard(action)
                 return
         self.output.adopt(step.output)
-        described = {"command": requested.line, "action": requested.as_result()}
+        described = {"command": str(requested.line), "action": requested.as_result()}
         self.steps.append({**described, "code": step.output.code, "result": step.output.result})
         self._reconnect(report)
 
@@ -310,7 +310,7 @@ class Recovery:
                 self.dialog.is_interactive and self.session.ask_for_login()
             ):
                 refusal = UserWanted(problem.facts["reason"])
-                raise refusal.suggest(f"{RECOVER} --user root") from problem
+                raise refusal.suggest(RECOVER.with_arguments("--user", "root")) from problem
 
     def _follow_hosts(self, report: Examination) -> None:
         """Let the operation reach what the survey has reached: hosts at other addresses, and the members of a rival."""

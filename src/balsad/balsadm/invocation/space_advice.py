@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from typing import Final
 
 from balsad.balsadm.base.next_command import (
+    balsadm,
     restart_with,
 )
 from balsad.balsadm.base.problem import Problem
@@ -45,9 +46,9 @@ def report_responsible(output: Output, tree: Subtree | None, total: int) -> None
     directory = tree.kind_directory
     is_custom = "." in directory and not directory.startswith(("apiextensions.k8s.io/", "apiregistration.k8s.io/"))
     if (is_custom or directory == "events") and 2 * tree.size > total:
-        command = f"balsadm k8s delete {quote(kind_name(directory))} --all --dry-run"
+        command = balsadm("k8s delete", kind_name(directory), "--all", "--dry-run")
         if tree.kubernetes_root != ROOT:
-            command += f" --etcd-prefix {tree.kubernetes_root}"
+            command = command.with_arguments("--etcd-prefix", tree.kubernetes_root)
         output.show(Report(next_steps=[NextStep.of("space.delete-kind", command, can_wait=True)]))
 
 
@@ -134,7 +135,7 @@ def advising_if_stopped(session: ClusterSession, output: Output) -> Iterator[Non
             output.note("space.if-stopped")
             raise
         host, size = stopped
-        start = f"balsadm restart {quote(host.name)}"
+        start = balsadm("restart", host.name)
         if host.quota_bytes and size >= _FULL_SHARE * host.quota_bytes:
             start = restart_with({"quota-backend-bytes": 2 * size}, host.name)
         fields = {"member": host.name, "host": host.place, "size": humanize_bytes(size), "quoted": quote(host.data_dir)}

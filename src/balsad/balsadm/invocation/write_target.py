@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.api_facts import facts_from_probes
@@ -24,4 +25,4 @@ def require_one_cluster(context: Context, endpoints: Sequence[str] = ()) -> None
         return
     for rival in facts_from_probes(context, session.probe(), Depth.FAILED_HOSTS).rivals:
         if address_of(rival.endpoint) in addresses:
-            raise Problem("writes-to-two-clusters", code=REFUSED, endpoint=rival.endpoint).suggest("balsadm recover")
+            raise Problem("writes-to-two-clusters", code=REFUSED, endpoint=rival.endpoint).suggest(balsadm("recover"))

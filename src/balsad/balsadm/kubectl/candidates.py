@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.kubectl.api import Resource
 
 _TIMEOUT_S: Final = 10
@@ -32,12 +32,12 @@ def candidate_findings(command: str) -> Iterator[Finding]:
     for item in filter(_runs_etcd, items):
         name = f"{item['metadata']['namespace']}/{item['metadata']['name']}"
         counts = {"ready": item["status"].get("readyReplicas", 0), "replicas": item["spec"]["replicas"]}
-        remedy = command_line("balsadm", command, "--kubernetes", name)
+        remedy = balsadm(command, "--kubernetes", name)
         yield Finding(
             id="statefulset-found", about=name, severity="info", remedy=remedy, facts={"context": context, **counts}
         )
     if error:
-        remedy = command_line("balsadm", command, "--kubernetes", "NAMESPACE/NAME")
+        remedy = balsadm(command, "--kubernetes", "NAMESPACE/NAME")
         yield Finding(
             id="statefulsets-unlisted", about=context, severity="info", remedy=remedy, facts={"reason": error}
         )

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history import FileState, LiveState
@@ -86,7 +87,7 @@ async def _compare_histories(client: Client, ours: KeySet, theirs: KeySet) -> Co
 class Merge:
     """The merge of one verified db file. Creating it makes the plan. All methods raise Problem."""
 
-    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes, way_out: str) -> None:
+    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes, way_out: Advice) -> None:
         """`way_out` is the command for a copy that cannot be merged."""
         self._session = session
         self._copy = copy

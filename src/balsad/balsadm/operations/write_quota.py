@@ -7,6 +7,7 @@ from math import ceil
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -18,7 +19,7 @@ _PAGE_BYTES: Final = 4096
 _FILL_SHARE: Final = 0.9
 _ROW_BYTES: Final = 64
 """The revision, the header of a page element, and the numbers of a KeyValue."""
-_FREE_SPACE: Final = "balsadm recover space"
+_FREE_SPACE: Final = balsadm("recover space")
 
 
 def stored_bytes(size_bytes: int) -> int:
@@ -51,7 +52,7 @@ def require_room(
         total = max(status.dbSize, status.dbSizeInUse + growth) + reserve
         if is_full or (quota and total > quota):
             needed, used, limit = map(humanize_bytes, (growth + reserve, status.dbSize, quota))
-            free = f"{_FREE_SPACE} --keep all" if needs_history else _FREE_SPACE
+            free = _FREE_SPACE.with_arguments("--keep", "all") if needs_history else _FREE_SPACE
             least = status.dbSizeInUse if needs_history else 0
             enlarge = quota_command(max(total, quota))
             facts = {"needed": needed, "size": used, "quota": limit, "command": enlarge}

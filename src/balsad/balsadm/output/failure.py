@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.base.next_command import Advice, NextCommand
 from balsad.balsadm.output.report import NextStep
 from balsad.balsadm.texts import Note, Texts
 
 
-def way_out(texts: Texts, situation: Mapping[str, object], command: str, *others: str) -> list[NextStep]:
+def way_out(texts: Texts, situation: Mapping[str, object], command: Advice, *others: Advice) -> list[NextStep]:
     """The commands of a situation, given by its fields, each below its condition."""
     first = NextStep(Note(texts.variant("situation", situation), situation), command)
     otherwise = Note(texts.otherwise_id({"situation": situation}), {})
@@ -19,16 +19,16 @@ def way_out(texts: Texts, situation: Mapping[str, object], command: str, *others
     return steps
 
 
-def alternatives(texts: Texts, commands: Sequence[str]) -> list[NextStep]:
+def alternatives(texts: Texts, commands: Sequence[Advice]) -> list[NextStep]:
     """Commands that have no condition of their own, best first, each below what it is for."""
     steps = []
-    for command in map(NextCommand.of, commands):
-        if (text_id := f"next.{command.subcommand}") in texts:
-            condition = Note(text_id, {})
-        elif command.description_id:
-            effect = "next.changes" if command.changes else "next.reads"
-            condition = Note(effect, {"description": Note(command.description_id, {})})
-        else:
+    for command in commands:
+        if not isinstance(command, NextCommand) or not command.subcommand:
             condition = Note("next.first" if command == commands[0] else "next.other", {"command": command})
+        elif (text_id := f"next.{command.subcommand}") in texts:
+            condition = Note(text_id, {})
+        else:
+            effect = "next.changes" if command.changes else "next.reads"
+            condition = Note(effect, {"description": Note(f"help.{command.subcommand}", {})})
         steps.append(NextStep(condition, command))
     return steps

@@ -13,7 +13,14 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Protocol
 
 from balsad.balsadm.base.finding import Finding, without_advice
-from balsad.balsadm.base.next_command import HostChange, NextCommand
+from balsad.balsadm.base.next_command import (
+    Advice,
+    Chain,
+    HostChange,
+    NextCommand,
+    first_command,
+    for_cluster,
+)
 from balsad.balsadm.base.problem import FAILED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.base.redaction import redact, redact_all, redact_passwords
 from balsad.balsadm.base.timing import TIMING
@@ -25,7 +32,7 @@ from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 from balsad.ctl.console import Console
 
 FORMAT: Final = 1
@@ -73,7 +80,7 @@ class Output:
         self.code = 0
         self.result: dict[str, object] = {}
         self.findings: list[dict[str, object]] = []
-        self.retry_command = ""
+        self.retry_command: NextCommand | None = None
         """Set by operations, whose failures always name a next command: this one, if there is no other."""
         self._findings_go_to = ""
         self.backup_flags: Sequence[str] = ()
@@ -173,7 +180,7 @@ class Output:
         self.show_plan(())
         self._print_part("next", map(self.as_typed, choices))
 
-    def withdraw(self, command: str) -> None:
+    def withdraw(self, command: Advice) -> None:
         """Drop the next steps with a command that this run now carries out itself."""
         steps, typed = self._page.later_steps, self.advice(command)
         steps[:] = [step for step in steps if (step.remedy if isinstance(step, Finding) else step.command) != typed]
@@ -362,7 +369,7 @@ class Output:
             meter.clear()
 
     def find(
-        self, finding: str, /, *, severity: str = "warning", about: str = "", remedy: str = "", **facts: object
+        self, finding: str, /, *, severity: str = "warning", about: str = "", remedy: Advice = "", **facts: object
     ) -> None:
         """Something is wrong or soon will be; `remedy` is the command that fixes it."""
         self.report(Finding(id=finding, severity=severity, about=about, remedy=remedy, facts=facts))
@@ -410,17 +417,34 @@ class Output:
         fields = {"id": finding.id, "severity": finding.severity, "about": finding.about, "facts": finding.facts}
         self.findings.append({**fields, "remedy": remedy, **({"otherwise": otherwise} if otherwise else {}), **more})
 
-    def advice(self, command: str) -> str:
-        """A suggested command as it applies to the selected cluster."""
-        runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
-        if runs_in_pods and isinstance(command, HostChange):
-            return self.text(command.pods_text_id, flags=command.flags)
-        rendered = NextCommand(command).with_flags(self.backup_flags).render(self._session.for_this_cluster)
-        if "SUDO_COMMAND" in os.environ and self.format != "json":
-            from balsad.balsadm.base.sudo import typed_sudo
+    def advice(self, command: Advice) -> str:
+        """Write a suggested command as it must be typed for the selected cluster."""
+        if change := self._refused_by_pods(command):
+            return self.text(change.pods_text_id, flags=change.etcd_flags)
+        return str(self._typed(command))
 
-            return re.sub(r"(?:^|(?<=&& ))balsadm(?= )", lambda _: typed_sudo() or "balsadm", rendered)
-        return rendered
+    def _refused_by_pods(self, command: Advice) -> HostChange | None:
+        runs_in_pods = getattr(self._session, "runs_in_pods", False)  # not in the released `SelectedCluster`
+        first = first_command(command)
+        return first if runs_in_pods and isinstance(first, HostChange) else None
+
+    def _typed(self, command: Advice) -> Advice:
+        if isinstance(command, Chain):
+            return command.map(self._typed)
+        if isinstance(command, NextCommand):
+            command = command.with_backup_flags(self.backup_flags)
+            if "SUDO_COMMAND" in os.environ and self.format != "json":
+                from balsad.balsadm.base.sudo import typed_sudo
+
+                command = replace(command, sudo=command.sudo or typed_sudo())
+        if select := getattr(self._session, "selection", None):  # the released `SelectedCluster` works on lines
+            return for_cluster(command, select())
+        return self._session.for_this_cluster(str(command))
+
+    def retry_with(self, *arguments: str) -> NextCommand:
+        """The running operation's command, with more arguments."""
+        assert self.retry_command is not None, "only an operation suggests its own repetition"
+        return self.retry_command.with_arguments(*arguments)
 
     def record_failure(self, problem: Problem) -> None:
         """Set the exit code and add the problem to the JSON object, without printing it."""
@@ -438,7 +462,7 @@ class Output:
     def fail(self, problem: Problem) -> None:
         self.show_failure(())
         self.record_failure(problem)
-        commands = problem.next_commands or commands_in(f"problem.{problem.id}", problem.facts)
+        commands = problem.next_commands or commands_of(problem)
         if not self.retry_command:  # only an operation lists its next commands below the message
             self._fail_inline(problem, commands)
             return
@@ -448,42 +472,42 @@ class Output:
         elif commands:
             steps = [step for step in alternatives(self.text, commands) if step.command != named]
         elif problem.code != USAGE:
-            commands, steps = [NextCommand(self.retry_command)], [NextStep.of("next.retry", self.retry_command)]
+            commands, steps = [self.retry_command], [NextStep.of("next.retry", self.retry_command)]
         else:
             return
         self.record_next(commands)
-        if isinstance(problem, ConsentMissing) and len(commands) == 1:
-            steps = [NextStep.of("next.agree", f"{commands[0]} --yes")]
+        if isinstance(problem, ConsentMissing) and len(commands) == 1 and isinstance(commands[0], NextCommand):
+            steps = [NextStep.of("next.agree", commands[0].with_arguments("--yes"))]
         if steps:
             self._log_part("next", steps)
 
-    def _explain(self, problem: Problem) -> str:
+    def _explain(self, problem: Problem) -> Advice:
         """Print the message of an operation's problem. Returns the command with which it ends, if any."""
         without_next = f"stopped-by.{problem.id}"  # for a message whose advice would compete with the next steps
         text_id = without_next if without_next in self.text else f"problem.{problem.id}"
         text = self.text(text_id, **problem.facts)
-        final = next((command for command in commands_in(text_id, problem.facts) if text.endswith(command)), "")
+        final = next((command for command in commands_of(problem) if text.endswith(str(command))), "")
         if not final:
             self.note(text_id, **problem.facts)
             return ""
-        condition = text.removesuffix(final).rstrip()
+        condition = text.removesuffix(str(final)).rstrip()
         if problem.way_out:  # the survey knows better
             self.note("problem.tool", text=without_advice(condition))
         else:
             self._log_part("failure", [NextStep.of("problem.tool", final, text=condition)])
         return final
 
-    def _fail_inline(self, problem: Problem, commands: Sequence[str]) -> None:
+    def _fail_inline(self, problem: Problem, commands: Sequence[Advice]) -> None:
         """Print the message of a problem, with each next command that it names as it must be typed."""
         text = self.text(f"problem.{problem.id}", **problem.facts)
-        rendered = dict(zip(commands, self.record_next(commands), strict=True))
+        rendered = dict(zip(map(str, commands), self.record_next(commands), strict=True))
         if any(command != typed for command, typed in rendered.items()):
             pattern = "|".join(map(re.escape, sorted(rendered, key=len, reverse=True)))
             self.note("problem.tool", text=re.sub(pattern, lambda match: rendered[match[0]], text))
         else:
             self.note(f"problem.{problem.id}", **problem.facts)
 
-    def suggest(self, commands: Sequence[str], text_id: str = "next.first") -> None:
+    def suggest(self, commands: Sequence[Advice], text_id: str = "next.first") -> None:
         """Print the commands to run next, with their descriptions. They are alternatives, best first."""
         self.record_next(commands)
         steps = alternatives(self.text, commands)
@@ -491,13 +515,15 @@ class Output:
             steps[0] = NextStep.of(text_id, commands[0])
         self._log_part("next", steps)
 
-    def record_next(self, commands: Sequence[str]) -> list[str]:
+    def record_next(self, commands: Sequence[Advice]) -> list[str]:
         """Add commands to the JSON object. Returns them for the selected cluster."""
         self.next_commands = [redact_passwords(self.advice(command)) for command in commands]
-        self._next_details = [
-            {"command": command, "description": Texts("en").first(command.description_id), "changes": command.changes}
-            for command in map(NextCommand, self.next_commands)
-        ]
+        self._next_details = []
+        for command, line in zip(commands, self.next_commands, strict=True):
+            description, changes = "", True
+            if isinstance(command, NextCommand) and command.subcommand and not self._refused_by_pods(command):
+                description, changes = Texts("en").first(f"help.{command.subcommand}"), command.changes
+            self._next_details.append({"command": line, "description": description, "changes": changes})
         return self.next_commands
 
     def finish(self) -> None:

@@ -98,7 +98,7 @@ class Renderer:
             yield from self.prose(text.rstrip(), indent)
         if step.command:
             margin = _COMMAND_INDENT if step.number is None else f"{_INDENT}[{step.number}] "
-            yield margin + printable(redact_passwords(step.command))
+            yield margin + printable(redact_passwords(str(step.command)))
 
     def _findings(self, findings: Iterable[Finding]) -> Iterator[str]:
         for group, text in advised_sentences(self.texts, findings):
@@ -107,7 +107,7 @@ class Renderer:
             for remedy in dict.fromkeys(member.remedy for member in group):
                 yield from self._next_step(NextStep(None, remedy), _INDENT)
             if finding.otherwise:
-                otherwise = NextStep.of(self.texts.otherwise_id(finding.facts), redact(finding.otherwise))
+                otherwise = NextStep.of(self.texts.otherwise_id(finding.facts), redact(str(finding.otherwise)))
                 yield from self._next_step(otherwise, _INDENT)
             for sentence in fault_sentences(self.texts, finding.symptoms):
                 yield from self.prose(redact(sentence), "    - ")

@@ -3,7 +3,7 @@
 Report(
     situation=[Note("member.new", {"name": "n3"})],
     cost=[Note("loss.none", {}), Detail(Note("state-loss.none", {}))],
-    next_steps=[NextStep.of("otherwise.interrupted", "balsadm recover abandon")],
+    next_steps=[NextStep.of("otherwise.interrupted", balsadm("recover abandon"))],
 )
 """
 
@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import TypeAlias
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.texts import Note
 
@@ -46,7 +47,7 @@ class NextStep:
     """A command, below the condition under which it is right. The text of `condition` may end with `{command}`."""
 
     condition: Note | None
-    command: str = ""
+    command: Advice = ""
     can_wait: bool = False
     """Whether it follows the other steps of the run, as a merge follows the repairs."""
     data_digest: int | None = None
@@ -55,7 +56,7 @@ class NextStep:
     """What selects it in a terminal's question."""
 
     @classmethod
-    def of(cls, text_id: str, command: str, /, *, can_wait: bool = False, **facts: object) -> NextStep:
+    def of(cls, text_id: str, command: Advice, /, *, can_wait: bool = False, **facts: object) -> NextStep:
         return cls(Note(text_id, facts), command, can_wait)
 
     def covering(self, other: NextStep | Finding) -> NextStep | None:

@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager
 from typing import Literal, Protocol
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice, NextCommand
 from balsad.balsadm.output.progress import ProgressMeter
 from balsad.balsadm.output.report import Item, Report
 from balsad.balsadm.texts import Texts
@@ -21,12 +22,14 @@ class Reporter(Protocol):
 
     text: Texts
     result: dict[str, object]
-    retry_command: str
+    retry_command: NextCommand | None
 
     @property
     def shows_details(self) -> bool: ...
 
-    def advice(self, command: str) -> str: ...
+    def advice(self, command: Advice) -> str: ...
+
+    def retry_with(self, *arguments: str) -> NextCommand: ...
 
     # ---- the report
 
@@ -45,7 +48,7 @@ class Reporter(Protocol):
     def note_detail(self, text_id: str, /, **facts: object) -> None: ...
 
     def find(
-        self, finding: str, /, *, severity: str = ..., about: str = ..., remedy: str = ..., **facts: object
+        self, finding: str, /, *, severity: str = ..., about: str = ..., remedy: Advice = ..., **facts: object
     ) -> None: ...
 
     def report(self, *findings: Finding) -> None: ...
@@ -86,6 +89,6 @@ class OperationReporter(Reporter, Protocol):
 
     def show_failure(self, items: Iterable[Item]) -> None: ...
 
-    def suggest(self, commands: Sequence[str]) -> None: ...
+    def suggest(self, commands: Sequence[Advice]) -> None: ...
 
     def step_progress(self, count: int) -> StepReporter: ...

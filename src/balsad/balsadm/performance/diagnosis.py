@@ -11,6 +11,7 @@ from statistics import median_low
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.performance.loads import OTHER, Loads, dominant, parent_client, parent_prefix
@@ -374,7 +375,7 @@ def _leaked_watches(sample: ClusterSample) -> Iterator[Finding]:
         facts = {"count": member.watches, "state": "open", **names}
         if not names["client"]:
             facts["details"] = list(describe_client(sample, member, lambda traffic: traffic.holdings))
-        yield Finding(id="watch-leak", about=member.name, remedy="balsadm top", facts=facts)
+        yield Finding(id="watch-leak", about=member.name, remedy=balsadm("top"), facts=facts)
 
 
 def _names(prefixes: Loads, clients: Loads, measure: Callable[[Load], float], address: str = "") -> dict[str, str]:
@@ -404,4 +405,4 @@ def _heavy(id: str, sample: ClusterSample, names: dict[str, str], **facts: objec
     """A load that delays no request is no reason for an alert."""
     is_harmful = _is_backlogged(sample) or any(member.slow_requests for member in sample.members)
     severity = "warning" if is_harmful else "info"
-    return Finding(id=id, about=names["prefix"], severity=severity, remedy="balsadm top", facts={**names, **facts})
+    return Finding(id=id, about=names["prefix"], severity=severity, remedy=balsadm("top"), facts={**names, **facts})

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.model.usage import VOLUME_PARTS, HostUsage, Volume
 from balsad.balsadm.performance import loads
@@ -40,7 +41,7 @@ _EXCESS_BYTES_WITH_CHURN: Final = 100_000_000
 _EXCESS_BYTES: Final = 1_000_000_000
 _DATABASE_FACTOR: Final = 4
 """The mapped file, the index, and the garbage collector's headroom."""
-_TOP: Final = "balsadm top"
+_TOP: Final = balsadm("top")
 
 Sentence = Mapping[str, object]
 """The ID of a text and its fields."""
@@ -204,9 +205,9 @@ def _volume(member: MemberSample, volume: Volume) -> Finding | None:
     }
     if volume.share >= _VOLUME_SHARE and volume.free < _AMPLE_BYTES:
         severity = "error" if volume.free < _WAL_SEGMENT_BYTES else "warning"
-        return Finding(id="volume-short", about=member.name, severity=severity, remedy="balsadm du", facts=facts)
+        return Finding(id="volume-short", about=member.name, severity=severity, remedy=balsadm("du"), facts=facts)
     forecast_s = min(_FORECAST_S_MAX, _FORECAST_FACTOR * volume.observed_s)
     if volume.share >= _FILLING_SHARE and volume.free < volume.growth_per_s * forecast_s:
         facts |= {"state": "filling", "minutes": max(1, round(volume.free / volume.growth_per_s / 60))}
-        return Finding(id="volume-short", about=member.name, remedy="balsadm du", facts=facts)
+        return Finding(id="volume-short", about=member.name, remedy=balsadm("du"), facts=facts)
     return None

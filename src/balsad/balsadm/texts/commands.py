@@ -5,13 +5,14 @@ A message may name them too, for a reader. tests/unit/balsadm/cli/test_cli_advic
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.next_command import CertificateChange, NextCommand
-from balsad.balsadm.base.shell import quote
+from balsad.balsadm.base.next_command import Advice, CertificateChange, NextCommand, balsadm
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.shell import Quoted
 
-NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
+NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
     **dict.fromkeys(
         (
             *("unreachable", "no-answer", "no-login", "other-keys", "member-crashed", "members-unexpected"),
@@ -20,7 +21,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
             *("unknown-message", "roll-unhealthy", "roll-alarm", "roll-timeout", "roll-other-data"),
             *("membership-unhealthy", "upgrade-downgrade-blocked"),
         ),
-        ("balsadm doctor",),
+        (balsadm("doctor"),),
     ),
     **dict.fromkeys(
         (
@@ -51,76 +52,79 @@ NEXT_COMMANDS: Final[dict[str, tuple[str, ...]]] = {
                 "no-forwarding",
             ),
         ),
-        ("{command}",),
+        ("command",),
     ),
     **dict.fromkeys(
         (
             *("no-such-backup", "several-clusters", "manifest-altered", "no-chain", "moment-before"),
             *("backup-not-in-timeline",),
         ),
-        ("balsadm backup list",),
+        (balsadm("backup list"),),
     ),
     **dict.fromkeys(
         (
             *("repair-of-earlier", "journal-damaged", "operation-overtaken", "copy-outdated"),
             *("cluster-replaced", "members-added"),
         ),
-        ("balsadm recover abandon",),
+        (balsadm("recover abandon"),),
     ),
     **dict.fromkeys(
-        ("demo-unrepaired", "nobody-answers", "no-voting-member", "not-in-time", "no-successor"), ("balsadm status",)
+        ("demo-unrepaired", "nobody-answers", "no-voting-member", "not-in-time", "no-successor"), (balsadm("status"),)
     ),
-    **dict.fromkeys(("settings-without-file", "no-model"), ("balsadm status",)),  # a repetition would be refused too
+    **dict.fromkeys(("settings-without-file", "no-model"), (balsadm("status"),)),  # a repetition would be refused too
     **dict.fromkeys(("command-elsewhere", "ui-read-only"), ()),
-    **dict.fromkeys(("settings-not-editable", "settings-behind-wrapper", "ca-not-loaded"), ("balsadm restart",)),
-    **dict.fromkeys(("snapshot-url", "no-such-snapshot"), ("balsadm backup list --target {url}",)),
-    **dict.fromkeys(("renew-ca-first", "cert-is-ca"), (CertificateChange("balsadm certs renew --ca"),)),
-    **dict.fromkeys(("rollback-when", "no-key"), ("balsadm history {quoted}",)),
-    **dict.fromkeys(("k8s-kind", "k8s-kind-near"), ("balsadm k8s ls",)),
-    **dict.fromkeys(("only-member", "no-survivor"), ("balsadm recover",)),
-    **dict.fromkeys(("quorum-would-be-lost", "salvage-which"), ("balsadm recover quorum",)),
-    "policy-outdated": ("balsadm protect",),
-    "policy-changed": ("balsadm protect",),
-    "target-empty": ("balsadm backup check",),
-    "target-full": ("balsadm backup prune --keep-daily 7",),
-    "follow-run": ("balsadm backup run",),
-    "job-backup-unusable": ("balsadm backup show {name} --target {url}",),
-    "follow-verify": ("balsadm backup verify",),
-    "certificate-ended": (CertificateChange("balsadm certs renew"),),
-    "check-disk-dd": ("balsadm check-disk {quoted}",),
-    "unknown-cluster": ("balsadm cluster add {name}",),
-    "demo-not-running": ("balsadm demo",),
-    "keys-differ": ("balsadm doctor hash-differs",),
-    "keys-uncompared": ("balsadm doctor hash-differs",),
-    "unknown-message-near": ("balsadm explain {name}",),
-    "k8s-value": ("balsadm get {quoted} --hex",),
-    "top-no-history": ("balsadm guard",),
-    "guard-runs": ("balsadm guard status",),
-    "k8s-no-object": ("balsadm k8s ls {quoted}",),
-    "empty-key": ("balsadm ls",),
-    "not-a-pod": ("balsadm member remove {name} --gone",),
-    "changes-not-stored": ("balsadm protect",),
-    "source-broken": ("balsadm recover data",),
-    "restart-without-data": ("balsadm recover member {member}",),
-    "member-of-another": ("balsadm recover member {name}",),
-    "member-silent-first": ("balsadm recover member {quoted}",),
-    "other-cluster-serves": ("balsadm recover reset",),
-    "restored-unverified": ("balsadm recover resume",),
-    "repair-unfinished": ("balsadm recover resume", "balsadm recover abandon"),
-    "still-full": ("balsadm recover space",),
-    "forces-new-cluster": ("balsadm restart --unset force-new-cluster",),
-    "nothing-to-salvage": ("balsadm recover --from COPY",),
-    "salvage-loss": ("{command}",),
-    "goal-not-upgraded": ("balsadm upgrade",),
-    "member-held-back": ("balsadm upgrade --rollback", "balsadm upgrade --finalize"),
+    **dict.fromkeys(("settings-not-editable", "settings-behind-wrapper", "ca-not-loaded"), (balsadm("restart"),)),
+    **dict.fromkeys(("snapshot-url", "no-such-snapshot"), (balsadm("backup list", "--target", "{url}"),)),
+    **dict.fromkeys(("renew-ca-first", "cert-is-ca"), (CertificateChange.of("certs renew", "--ca"),)),
+    **dict.fromkeys(("rollback-when", "no-key"), (balsadm("history", "{quoted}"),)),
+    **dict.fromkeys(("k8s-kind", "k8s-kind-near"), (balsadm("k8s ls"),)),
+    **dict.fromkeys(("only-member", "no-survivor"), (balsadm("recover"),)),
+    **dict.fromkeys(("quorum-would-be-lost", "salvage-which"), (balsadm("recover quorum"),)),
+    "policy-outdated": (balsadm("protect"),),
+    "policy-changed": (balsadm("protect"),),
+    "target-empty": (balsadm("backup check"),),
+    "target-full": (balsadm("backup prune", "--keep-daily", "7"),),
+    "follow-run": (balsadm("backup run"),),
+    "job-backup-unusable": (balsadm("backup show", "{name}", "--target", "{url}"),),
+    "follow-verify": (balsadm("backup verify"),),
+    "certificate-ended": (CertificateChange.of("certs renew"),),
+    "check-disk-dd": (balsadm("check-disk", "{quoted}"),),
+    "unknown-cluster": (balsadm("cluster add", "{name}"),),
+    "demo-not-running": (balsadm("demo"),),
+    "keys-differ": (balsadm("doctor", "hash-differs"),),
+    "keys-uncompared": (balsadm("doctor", "hash-differs"),),
+    "unknown-message-near": (balsadm("explain", "{name}"),),
+    "k8s-value": (balsadm("get", "{quoted}", "--hex"),),
+    "top-no-history": (balsadm("guard"),),
+    "guard-runs": (balsadm("guard status"),),
+    "k8s-no-object": (balsadm("k8s ls", "{quoted}"),),
+    "empty-key": (balsadm("ls"),),
+    "not-a-pod": (balsadm("member remove", "{name}", "--gone"),),
+    "changes-not-stored": (balsadm("protect"),),
+    "source-broken": (balsadm("recover data"),),
+    "restart-without-data": (balsadm("recover member", "{member}"),),
+    "member-of-another": (balsadm("recover member", "{name}"),),
+    "member-silent-first": (balsadm("recover member", "{quoted}"),),
+    "other-cluster-serves": (balsadm("recover reset"),),
+    "restored-unverified": (balsadm("recover resume"),),
+    "repair-unfinished": (balsadm("recover resume"), balsadm("recover abandon")),
+    "still-full": (balsadm("recover space"),),
+    "forces-new-cluster": (balsadm("restart", "--unset", "force-new-cluster"),),
+    "nothing-to-salvage": (balsadm("recover", "--from", "COPY"),),
+    "salvage-loss": ("command",),
+    "goal-not-upgraded": (balsadm("upgrade"),),
+    "member-held-back": (balsadm("upgrade", "--rollback"), balsadm("upgrade", "--finalize")),
 }
-"""By problem ID. Each field becomes one argument, except `command` and `quoted`, which are already quoted."""
+"""By problem ID. A string names the fact that is the command. An argument `{NAME}` stands for that fact."""
 
 
-def commands_in(text_id: str, facts: Mapping[str, object]) -> list[NextCommand]:
-    """The commands that the message `problem.ID` suggests."""
-    arguments = {
-        name: str(value) if name in ("command", "quoted") else quote(str(value)) for name, value in facts.items()
-    }
-    templates = NEXT_COMMANDS.get(text_id.removeprefix("problem."), ())
-    return [type(template)(template.format(**arguments)) for template in map(NextCommand.of, templates)]
+def commands_of(problem: Problem) -> list[Advice]:
+    """The commands that a problem with this ID suggests."""
+    return [_filled(entry, problem) for entry in NEXT_COMMANDS.get(problem.id, ())]
+
+
+def _filled(entry: NextCommand | str, problem: Problem) -> Advice:
+    if isinstance(entry, str):
+        return problem.commands.get(entry, str(problem.facts[entry]))
+    values = {f"{{{name}}}": Quoted(value) if name == "quoted" else str(value) for name, value in problem.facts.items()}
+    return replace(entry, arguments=tuple(values.get(word, word) for word in entry.arguments))

@@ -25,7 +25,7 @@ def test_a_renewed_kubelet_keeps_using_the_file_that_it_rotates(tmp_path):
 
     finding = find_expired_certificates(ApiServer(root=tmp_path, flags={}, port=0, version="v1"))
     kubeconfig.write_text(yaml.safe_dump({"users": [{"user": embedded}]}))  # as kubeadm writes it
-    for command in finding.remedy.split(" && "):
+    for command in str(finding.remedy).split(" && "):
         if command.startswith("sed "):
             subprocess.run(command, shell=True, check=True)
 

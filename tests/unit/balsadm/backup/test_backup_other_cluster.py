@@ -45,4 +45,4 @@ def test_a_cluster_with_all_its_own_writes_is_not_told_to_restore_those_of_anoth
 
     findings = assess(history, revision, time.time()).findings
 
-    assert [finding.remedy for finding in findings if finding.id == "data-lost"] == [remedy]
+    assert [str(finding.remedy) for finding in findings if finding.id == "data-lost"] == [remedy]

@@ -255,8 +255,8 @@ def test_a_planted_fault_is_reported_with_its_id_and_remedy(id: str, tmp_path: P
     findings = diagnose(facts)
 
     assert {finding.id for finding in findings} == {id}
-    assert remedy in next(finding.remedy for finding in findings if finding.id == id)
-    assert all(finding.remedy for finding in findings)
+    assert remedy in next(str(finding.remedy) for finding in findings if finding.id == id)
+    assert all(str(finding.remedy) for finding in findings)
     assert diagnose(facts, [id]) == [replace(finding, symptoms=()) for finding in findings]
     for language in LANGUAGES:
         for finding in findings:
@@ -267,7 +267,7 @@ def test_an_unstarted_member_is_not_offered_for_removal_before_its_host_is_exami
     (finding,) = diagnose(with_member(3, **SILENT | {"health": Health.UNSTARTED}, client_urls=(), is_learner=True))
 
     assert (finding.id, finding.facts["reason"]) == ("member-down", "unstarted")
-    assert finding.remedy == "balsadm recover"
+    assert str(finding.remedy) == "balsadm recover"
 
 
 def test_the_id_of_an_unstarted_member_is_not_taken_for_its_name() -> None:
@@ -288,14 +288,14 @@ def test_a_server_that_was_first_started_alone_is_reported_with_that_cause() -> 
 def test_the_remedy_for_a_restored_cluster_updates_the_recorded_id() -> None:
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0"))
 
-    assert (finding.id, finding.remedy) == ("cluster-mismatch", 'id = "c1"')
+    assert (finding.id, str(finding.remedy)) == ("cluster-mismatch", 'id = "c1"')
 
 
 def test_the_remedy_for_a_foreign_endpoint_is_to_remove_it_from_the_list() -> None:
     endpoints = ("https://10.0.0.31:2379", "https://10.0.0.32:2379", "https://10.9.9.9:2379")
     (finding,) = diagnose(replace(HEALTHY, endpoints=endpoints, foreign_endpoints={endpoints[2]: "c2"}))
 
-    assert finding.remedy == (
+    assert str(finding.remedy) == (
         'endpoints = ["https://10.0.0.31:2379", "https://10.0.0.32:2379", "https://10.0.0.33:2379"]'
     )
 
@@ -309,7 +309,7 @@ def test_the_member_with_the_deviating_clock_is_named_even_if_it_is_the_leader()
 def test_no_upgrade_is_advised_that_skips_a_release_series() -> None:
     findings = [finding for finding in diagnose(with_member(3, version="3.7.5")) if finding.id == "version-mixed"]
 
-    assert [finding.remedy for finding in findings] == ["balsadm upgrade --check --to 3.6"] * 2
+    assert [str(finding.remedy) for finding in findings] == ["balsadm upgrade --check --to 3.6"] * 2
 
 
 def test_a_database_that_shrank_is_not_predicted_to_fill_up() -> None:
@@ -338,7 +338,7 @@ def test_no_advice_conflicts_with_an_unfinished_repair() -> None:
     findings = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=False)))
 
     assert [finding.id for finding in findings] == ["repair-unfinished", "member-down"]
-    assert {finding.remedy for finding in findings} == {"balsadm recover resume"}
+    assert {str(finding.remedy) for finding in findings} == {"balsadm recover resume"}
 
 
 def test_a_member_that_is_down_during_an_unfinished_repair_gets_no_repair_of_its_own() -> None:
@@ -346,7 +346,7 @@ def test_a_member_that_is_down_during_an_unfinished_repair_gets_no_repair_of_its
 
     (finding,) = diagnose(facts, ["member-down"])
 
-    assert (finding.remedy, finding.otherwise) == ("balsadm recover resume", "balsadm recover abandon")
+    assert (str(finding.remedy), str(finding.otherwise)) == ("balsadm recover resume", "balsadm recover abandon")
 
 
 @pytest.mark.parametrize("is_pod", [False, True])
@@ -359,8 +359,8 @@ def test_no_advice_promotes_the_learner_of_an_unfinished_repair(is_pod: bool, mo
     (usual,) = diagnose(facts, ["learner-stuck"])
     (deferred,) = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=False)), ["learner-stuck"])
 
-    assert usual.remedy.endswith("member promote 3")
-    assert deferred.remedy == "balsadm recover resume"
+    assert str(usual.remedy).endswith("member promote 3")
+    assert str(deferred.remedy) == "balsadm recover resume"
 
 
 @pytest.mark.parametrize("health", Health)
@@ -375,7 +375,7 @@ def test_no_advice_resumes_a_repair_that_is_running() -> None:
     findings = diagnose(replace(facts, repair=OpenRepair(id="20261218-prod", is_running=True)))
 
     assert {finding.id for finding in findings} == {"repair-runs", "member-down"}
-    assert {finding.remedy for finding in findings} == {"balsadm status --watch"}
+    assert {str(finding.remedy) for finding in findings} == {"balsadm status --watch"}
 
 
 def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> None:
@@ -387,7 +387,7 @@ def test_the_recorded_cluster_is_recognized_while_one_member_belongs_to_it() -> 
     findings = {finding.id: finding for finding in diagnose(facts, ["cluster-mismatch", "no-leader"])}
 
     assert (findings["cluster-mismatch"].about, findings["cluster-mismatch"].facts["wanted"]) == ("etcd01", "c1")
-    assert {finding.remedy for finding in findings.values()} == {"balsadm recover quorum --gone etcd02"}
+    assert {str(finding.remedy) for finding in findings.values()} == {"balsadm recover quorum --gone etcd02"}
 
 
 @pytest.mark.parametrize(("is_fault", "remedy"), [(True, "balsadm backup check"), (False, 'id = "c1"')])
@@ -395,7 +395,7 @@ def test_a_new_id_is_not_recorded_while_the_backups_are_unreadable(is_fault: boo
     unread = Unread(source="backups", about="/backups", reason="-", is_fault=is_fault)
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=None, unread=(unread,)), ["cluster-mismatch"])
 
-    assert finding.remedy == remedy
+    assert str(finding.remedy) == remedy
 
 
 @pytest.mark.parametrize("read_count", [0, 1, 2])
@@ -425,7 +425,7 @@ def test_the_id_of_a_cluster_that_restarted_empty_is_not_recorded() -> None:
     backups = tuple(replace(backup, revision=500_001) for backup in HEALTHY.backups)
     (finding,) = diagnose(replace(HEALTHY, recorded_id="c0", backups=backups), ["cluster-mismatch"])
 
-    assert (finding.remedy, finding.otherwise) == ("balsadm recover", 'id = "c1"')
+    assert (str(finding.remedy), str(finding.otherwise)) == ("balsadm recover", 'id = "c1"')
 
 
 def test_a_backup_taken_after_the_probe_does_not_suggest_an_empty_restart() -> None:
@@ -435,7 +435,7 @@ def test_a_backup_taken_after_the_probe_does_not_suggest_an_empty_restart() -> N
 
     (finding,) = diagnose(facts, ["cluster-mismatch"])
 
-    assert finding.remedy == 'id = "c1"'
+    assert str(finding.remedy) == 'id = "c1"'
 
 
 def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:
@@ -447,8 +447,8 @@ def test_members_behind_a_load_balancer_are_not_reported_as_down() -> None:
 def test_a_remedy_quotes_the_name_of_a_member() -> None:
     (finding,) = diagnose(with_member(3, **DOWN, name="$(reboot)"), ["member-down"])
 
-    assert shlex.split(finding.remedy) == ["balsadm", "recover", "--gone", "$(reboot)"]
-    assert finding.otherwise == "balsadm recover --address '$(reboot)=ADDRESS'"
+    assert shlex.split(str(finding.remedy)) == ["balsadm", "recover", "--gone", "$(reboot)"]
+    assert str(finding.otherwise) == "balsadm recover --address '$(reboot)=ADDRESS'"
 
 
 def keys(findings: Sequence[Finding]) -> list[tuple[str, str]]:
@@ -483,7 +483,9 @@ def test_a_machine_that_is_cut_off_advises_a_repair_only_if_the_hosts_are_lost()
     (finding,) = diagnose(without_quorum(*members, state=ClusterState.UNKNOWN))
 
     assert (finding.id, finding.facts["state"]) == ("no-leader", "unknown")
-    assert {part.remedy for part in (finding, *finding.symptoms)} == {"balsadm recover quorum --gone etcd02,etcd03"}
+    assert {str(part.remedy) for part in (finding, *finding.symptoms)} == {
+        "balsadm recover quorum --gone etcd02,etcd03"
+    }
 
 
 def test_expired_certificates_are_one_finding_and_need_no_quorum_recovery() -> None:
@@ -494,7 +496,7 @@ def test_expired_certificates_are_one_finding_and_need_no_quorum_recovery() -> N
 
     assert finding.key == ("cert-expiry", "etcd01")
     assert len(finding.symptoms) == 6
-    assert [part for part in (finding, *finding.symptoms) if "recover" in part.remedy + part.otherwise] == []
+    assert [part for part in (finding, *finding.symptoms) if "recover" in str(part.remedy) + str(part.otherwise)] == []
 
 
 def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
@@ -503,7 +505,7 @@ def test_the_advice_for_an_open_cluster_locks_no_client_out() -> None:
 
     (finding,) = diagnose(planted)
 
-    commands = [command.partition(" etcdctl ")[2] for command in finding.remedy.split(" && ")]
+    commands = [command.partition(" etcdctl ")[2] for command in str(finding.remedy).split(" && ")]
     assert commands == ["user add root", "user grant-role root root"]
 
 
@@ -552,7 +554,7 @@ def test_each_etcdctl_command_names_the_endpoints_and_credentials(id: str) -> No
 
     finding, *_ = diagnose(replace(planted, credentials={"ETCDCTL_CACERT": "/my pki/ca.pem"}))
 
-    for command in finding.remedy.split(" && "):
+    for command in str(finding.remedy).split(" && "):
         endpoints, ca, program, *_ = shlex.split(command)
         assert endpoints.startswith("ETCDCTL_ENDPOINTS=https://10.0.0.31:2379,")
         assert (ca, program) == ("ETCDCTL_CACERT=/my pki/ca.pem", "etcdctl")
@@ -565,9 +567,9 @@ def test_a_member_without_its_data_is_not_started() -> None:
     (single,) = diagnose(replace(HEALTHY, members=(member(1), member(2), lost)))
     (outage,) = diagnose(without_quorum(replace(member(1), **WAITING), stopped, lost))
 
-    assert (single.remedy, single.otherwise) == ("balsadm recover member etcd03", "")
+    assert (str(single.remedy), str(single.otherwise)) == ("balsadm recover member etcd03", "")
     assert "/var/lib/etcd" in Texts("en").finding(single.id, single.about, single.facts)
-    assert (outage.remedy, outage.otherwise) == ("balsadm recover quorum", "")
+    assert (str(outage.remedy), str(outage.otherwise)) == ("balsadm recover quorum", "")
 
 
 @pytest.mark.parametrize(
@@ -633,7 +635,7 @@ def test_of_two_members_with_different_schemes_the_healthy_one_is_right() -> Non
 
     finding, *_ = CHECKS["url-scheme"].run(replace(HEALTHY, members=(unstarted, healthy)))
 
-    assert finding.remedy.endswith("member update 1 --peer-urls=http://10.0.0.31:2380")
+    assert str(finding.remedy).endswith("member update 1 --peer-urls=http://10.0.0.31:2380")
 
 
 def test_a_member_that_does_not_report_its_used_size_is_not_fragmented():
@@ -645,4 +647,4 @@ def test_correcting_a_scheme_keeps_all_peer_urls():
 
     finding, *_ = CHECKS["url-scheme"].run(facts)
 
-    assert finding.remedy.endswith("--peer-urls=https://10.0.0.32:2380,https://10.0.1.32:2380")
+    assert str(finding.remedy).endswith("--peer-urls=https://10.0.0.32:2380,https://10.0.1.32:2380")

@@ -78,7 +78,7 @@ def test_expired_certificates_get_the_command_of_kubeadm(manifest, tmp_path):
     (finding,) = check(manifest)
 
     assert (finding.severity, finding.facts["files"]) == ("error", "apiserver.crt")
-    assert finding.remedy.startswith("kubeadm certs renew all && ")
+    assert str(finding.remedy).startswith("kubeadm certs renew all && ")
 
 
 def configure(manifest, *, advertised, kubeconfigs, certificate):
@@ -122,7 +122,7 @@ def test_a_changed_address_gets_the_commands_that_remain(manifest, advertised, k
 
     (finding,) = check(manifest)
 
-    assert [command.split()[0] for command in finding.remedy.split(" && ")[:-1]] == programs
+    assert [command.split()[0] for command in str(finding.remedy).split(" && ")[:-1]] == programs
 
 
 def test_a_certificate_that_was_moved_aside_keeps_its_names(manifest, tmp_path):
@@ -131,7 +131,7 @@ def test_a_certificate_that_was_moved_aside_keeps_its_names(manifest, tmp_path):
 
     (finding,) = check(manifest)
 
-    assert finding.remedy.startswith("kubeadm ") and "=kubernetes,other-name" in finding.remedy
+    assert str(finding.remedy).startswith("kubeadm ") and "=kubernetes,other-name" in str(finding.remedy)
 
 
 class Ready(BaseHTTPRequestHandler):

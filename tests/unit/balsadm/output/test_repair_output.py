@@ -9,9 +9,12 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     NextCommand,
     ReleaseChange,
+    balsadm,
+    of_cluster,
     restart_with,
 )
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.stored_command import decode_advice
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.output.columns import width
 from balsad.balsadm.output.printer import Output
@@ -21,7 +24,7 @@ from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
 from balsad.balsadm.survey.table.actions import AddOnHost, RenewCertificates
 from balsad.balsadm.texts import LANGUAGES, Note, Texts
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 from tests.kit.waiting import TIMEOUT_S
 
 
@@ -114,19 +117,19 @@ def test_the_next_repair_keeps_the_flags_that_open_the_backups():
     output.backup_flags = ["--target=/a b", "--identity=key"]
 
     assert (
-        output.advice("balsadm restore latest --identity new")
+        output.advice(balsadm("restore", "latest", "--identity", "new"))
         == "balsadm restore latest --identity new '--target=/a b'"
     )
-    assert output.advice("balsadm recover resume") == "balsadm recover resume"
+    assert output.advice(balsadm("recover resume")) == "balsadm recover resume"
 
 
 @pytest.mark.parametrize(
     ("command", "mentioned"),
     [
         (RenewCertificates(includes_ca=True).line, "Secret"),
-        (commands_in("problem.certificate-ended", {})[0], "Secret"),
+        (commands_of(Problem("certificate-ended"))[0], "Secret"),
         (Problem("still-full").suggest(restart_with({"a": 1, "b": 2})).next_commands[0], "--a=1 --b=2"),
-        (ReleaseChange("balsadm upgrade --to PATH"), "image"),
+        (ReleaseChange.of("upgrade", "--to", "PATH"), "image"),
         (AddOnHost("NAME", "HOST").line, "replicas"),
     ],
 )
@@ -134,26 +137,33 @@ def test_a_command_that_pods_refuse_is_replaced_by_a_comment(command, mentioned)
     advice = recording(runs_in_pods=True)[0].advice(command)
 
     assert advice.startswith("# ") and mentioned in advice
-    assert recording()[0].advice(command) == command
+    assert recording()[0].advice(command) == str(command)
 
 
 @pytest.mark.parametrize("command", ["balsadm certs", "balsadm upgrade --check --to 3.6", "balsadm get 'a --set b'"])
 def test_other_commands_are_suggested_for_pods_too(command):
-    assert recording(runs_in_pods=True)[0].advice(command) == command
+    assert recording(runs_in_pods=True)[0].advice(decode_advice(command)) == command
 
 
 @pytest.mark.parametrize(
     ("command", "selected"),
     [
         ("balsadm get 'balsadm -C'", "balsadm -C prod get 'balsadm -C'"),
-        ("sudo A=b /opt/balsadm/bin/balsadm recover", "sudo A=b /opt/balsadm/bin/balsadm -C prod recover"),
+        ("balsadm status; balsadm cluster list", "balsadm -C prod status; balsadm cluster list"),
+        ('balsadm get "$(printf a)"', 'balsadm -C prod get "$(printf a)"'),
         ("mount /data && balsadm recover", "mount /data && balsadm -C prod recover"),
         ("chown balsadm /srv/backups", "chown balsadm /srv/backups"),
         ("balsadm -C other status", "balsadm -C other status"),
     ],
 )
 def test_the_cluster_is_selected_only_where_balsadm_is_the_program(command, selected):
-    assert NextCommand(command).for_cluster(["-C", "prod"]) == selected
+    assert str(of_cluster(decode_advice(command), "prod")) == selected
+
+
+def test_the_cluster_is_selected_after_sudo_and_the_program():
+    command = NextCommand("recover", sudo="sudo A=b /opt/balsadm/bin/balsadm")
+
+    assert str(of_cluster(command, "prod")) == "sudo A=b /opt/balsadm/bin/balsadm -C prod recover"
 
 
 @pytest.mark.parametrize("is_refused", [False, True])

@@ -6,6 +6,7 @@ import pytest
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import REFUSED, ConsentMissing, Problem
+from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cli.diagnosis.copy_report import note_copies
 from balsad.balsadm.cli.diagnosis.doctor import doctor_report, needs_repair
 from balsad.balsadm.cli.repair.recover_report import RecoverReport, errors_in
@@ -133,7 +134,7 @@ def test_only_a_member_that_balsadm_has_not_removed_is_offered_back(screen):
 
 def test_missing_wal(screen):
     shown, command = screen("balsadm recover data --yes -v"), "balsadm recover data --yes --accept-loss"
-    shown.output.retry_command = "balsadm recover data"
+    shown.output.retry_command = decode_command("balsadm recover data")
     counts = {"replayed": 0, "index": 782, "revision": 735, "uncommitted": 0, "stray_rows": 0}
     shown.show(
         describe_salvage("m1", Salvaged(base=BaseKind("db"), damage=(), loss=Loss(is_end_unknown=True), **counts))
@@ -187,7 +188,7 @@ def test_loss_needs_consent(screen):
     run = Run(screen("balsadm recover --yes"))
     steps, heading = scenes.rebuild_steps(FROM_SURVIVOR), Note("rebuild.from-member", {"member": "m1"})
     output = run.plan(site("up", "empty", "empty"), LostWrites(unexamined=("m2", "m3")), steps, heading).output
-    output.retry_command = "balsadm recover quorum"
+    output.retry_command = decode_command("balsadm recover quorum")
     output.fail(ConsentMissing("loss-not-chosen", code=REFUSED))
     run.screen.check()
 

@@ -2,7 +2,9 @@
 
 import pytest
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, REFUSED, ConsentMissing, Problem
+from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file, written_scripts
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.render import Renderer
@@ -61,7 +63,7 @@ def test_print(screen):
 
 def test_without_a_terminal(screen):
     shown = screen("balsadm restore /backup/snap.db </dev/null")
-    shown.output.retry_command = "balsadm restore /backup/snap.db"
+    shown.output.retry_command = decode_command("balsadm restore /backup/snap.db")
     plan(shown, "/backup/snap.db", undoing(scenes.shop())).output.fail(ConsentMissing("not-agreed", code=REFUSED))
     shown.check()
 
@@ -69,7 +71,7 @@ def test_without_a_terminal(screen):
 def test_refusal(screen):
     shown, situation = screen("balsadm recover member m3"), situation_of(scenes.site("up", "off", "off"))
     problem = Problem("quorum-would-be-lost", code=REFUSED, name="m3", silent="m2")
-    problem.way_out, shown.output.retry_command = situation.fields, "balsadm recover member m3"
+    problem.way_out, shown.output.retry_command = situation.fields, decode_command("balsadm recover member m3")
     shown.output.fail(problem.suggest(situation.command, situation.otherwise))
     shown.check()
 
@@ -81,12 +83,12 @@ def test_refusal(screen):
 )
 def test_unfinished_step(screen, problem):
     shown = plan(screen("balsadm restore latest --yes"), LATEST, LostWrites(unexamined=MEMBERS))
-    shown.output.retry_command = "balsadm restore latest"
+    shown.output.retry_command = balsadm("restore", "latest")
     progress = StepProgress(shown.output, 4)
     with progress.naming_failure():
         progress.begin(3, scenes.rebuild_steps()[2].written(shown.texts))
     shown.output.show_failure([Note("recover.partly", {})])
-    shown.output.fail(problem.suggest("balsadm recover resume", "balsadm recover abandon"))
+    shown.output.fail(problem.suggest(balsadm("recover resume"), balsadm("recover abandon")))
     shown.check()
 
 

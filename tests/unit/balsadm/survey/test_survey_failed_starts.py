@@ -41,7 +41,7 @@ def setting(name, value):
 def test_an_unformed_cluster_gets_its_cause_and_both_ways_but_no_action(facts, cause):
     (situation,) = situations(facts)
     assert (situation.id, situation.facts["variant"], situation.action) == ("unformed", cause, None)
-    assert situation.otherwise == "balsadm recover --from FILE"
+    assert str(situation.otherwise) == "balsadm recover --from FILE"
     assert "s3cret" not in repr(situation)
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.stored_command import decode_advice
 from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -52,7 +53,7 @@ def test_a_running_majority_that_refuses_connections_may_serve_others(second, te
 def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():
     situation = situations(survey("empty", "empty", "foreign"))[0]
 
-    assert (situation.command, situation.action) == ("balsadm recover --from m3", None)
+    assert (str(situation.command), situation.action) == ("balsadm recover --from m3", None)
 
 
 @pytest.mark.parametrize("health", [Health.HUNG, Health.NO_QUORUM, Health.DOWN])
@@ -68,14 +69,14 @@ def test_a_member_that_runs_without_its_log_does_not_count_for_a_quorum(health):
 def test_the_servers_with_more_keys_of_their_own_are_advised_whatever_their_revision(revision, count, first):
     other = copy(CopyKind.MEMBER, "m3", revision, comparison=own_keys(9, count))
 
-    assert situations(survey("up", "up", "stopped", copies=(other,)))[0].command == first
+    assert str(situations(survey("up", "up", "stopped", copies=(other,)))[0].command) == first
 
 
 def test_a_merge_is_advised_but_never_run():
     situation = situations(survey("up", copies=(FORKED,)))[0]
 
-    assert (situation.action, situation.otherwise) == (None, "balsadm recover --from m1")
-    assert situation.way_back == "balsadm recover --from /saved.db --dry-run"
+    assert (situation.action, str(situation.otherwise)) == (None, "balsadm recover --from m1")
+    assert str(situation.way_back) == "balsadm recover --from /saved.db --dry-run"
 
 
 def test_a_full_database_is_treated_before_a_merge_is_offered():
@@ -92,14 +93,14 @@ def test_single_objects_are_offered_instead_of_a_merge_of_kubernetes_data():
 
     situation = situations(survey("up", copies=(replace(FORKED, comparison=comparison),)))[0]
 
-    assert situation.command == "balsadm recover --from m1"
-    assert situation.otherwise == "balsadm recover --from /saved.db --dry-run"
+    assert str(situation.command) == "balsadm recover --from m1"
+    assert str(situation.otherwise) == "balsadm recover --from /saved.db --dry-run"
     assert situation.objects.commands("/saved.db") == {
         "objects.missing": [
-            "balsadm k8s undo namespaces shop --at /saved.db",
-            "balsadm k8s undo secrets b -n default --at /saved.db",
+            decode_advice("balsadm k8s undo namespaces shop --at /saved.db"),
+            decode_advice("balsadm k8s undo secrets b -n default --at /saved.db"),
         ],
-        "objects.changed": ["balsadm rollback /registry/deployments/default/web --to /saved.db"],
+        "objects.changed": [decode_advice("balsadm rollback /registry/deployments/default/web --to /saved.db")],
     }
 
 
@@ -127,7 +128,7 @@ def test_a_member_that_has_the_name_of_its_never_joined_clone_is_restarted():
     facts = survey("up", "up", "unstarted")
     clone = replace(EXAMINED, data=DataState.OUTDATED, data_of="1", installed_name="m1", stop_command="stop it")
 
-    assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
+    assert str(situations(with_last(facts, name="3", host=clone))[0].command) == "stop it && start it"
 
 
 def test_the_original_is_not_restarted_while_the_leader_follows_the_log_of_its_clone():
@@ -135,18 +136,18 @@ def test_the_original_is_not_restarted_while_the_leader_follows_the_log_of_its_c
     led = replace(facts, members=(replace(facts.members[0], role="leader"), *facts.members[1:]))
     clone = replace(CLONE, installed_name="m2", is_running=True)
 
-    assert situations(with_last(led, name="3", host=clone))[0].command == "stop it"
-    assert situations(with_last(facts, name="3", host=clone))[0].command == "stop it && start it"
+    assert str(situations(with_last(led, name="3", host=clone))[0].command) == "stop it"
+    assert str(situations(with_last(facts, name="3", host=clone))[0].command) == "stop it && start it"
 
 
 @pytest.mark.parametrize(("state", "otherwise"), [("stopped", "balsadm recover member m3"), ("misconfigured", "")])
 def test_a_member_that_exits_again_without_a_logged_cause_can_be_replaced(state, otherwise):
-    assert after_failed_start(situations(survey("up", "up", state))[0], has_quorum=True).otherwise == otherwise
+    assert str(after_failed_start(situations(survey("up", "up", state))[0], has_quorum=True).otherwise) == otherwise
 
 
 def test_a_wrong_setting_is_no_reason_to_replace_data():
-    assert situations(survey("up", "up", "failed"))[0].otherwise == "balsadm recover member m3"
-    assert situations(survey("up", "up", "misconfigured"))[0].otherwise == ""
+    assert str(situations(survey("up", "up", "failed"))[0].otherwise) == "balsadm recover member m3"
+    assert str(situations(survey("up", "up", "misconfigured"))[0].otherwise) == ""
 
 
 @pytest.mark.parametrize(
@@ -170,7 +171,7 @@ def test_a_member_with_revisions_that_the_others_lack_is_offered_first():
         facts, members=members, rivals=(ahead,), copies=(copy(CopyKind.MEMBER, "m2", 110),), recorded_id="c1"
     )
 
-    assert situations(facts)[0].command == "balsadm recover --from m2"
+    assert str(situations(facts)[0].command) == "balsadm recover --from m2"
     assert situations(facts, Answers(source="m2"))[0].action == Reset("m2")
     assert situations(facts, Answers(source="m1"))[0].action == RecoverMember("m2")
 
@@ -201,9 +202,9 @@ def test_every_survey_has_a_way_out_whose_commands_parse():
     for states in all_surveys():
         situation = situations(survey(*states))[0]
         assert (situation.id == "healthy") == (set(states) == {"up"}), states
-        assert situation.id == "healthy" or situation.command, states
+        assert situation.id == "healthy" or str(situation.command), states
         assert all(Texts(language)(f"situation.{situation.id}", **situation.fields) for language in LANGUAGES)
-        commands |= {situation.command, situation.otherwise}
+        commands |= {str(situation.command), str(situation.otherwise)}
     for line in (command for command in commands if command.startswith("balsadm ")):
         command, rest = make_root().find(shlex.split(line)[1:])
         command.merged_flags.parse(rest)
@@ -235,7 +236,7 @@ def test_no_action_risks_the_quorum_or_data_that_was_not_read(has_answers):
 def test_every_finding_of_an_outage_can_be_printed():
     for states in itertools.combinations_with_replacement(STATES | OTHER_STATES, 3):
         for finding in diagnose(survey(*states), ["no-leader", "member-down"]):
-            assert finding.remedy, states
+            assert str(finding.remedy), states
             for language, part in itertools.product(LANGUAGES, (finding, *finding.symptoms)):
                 assert Texts(language).finding(part.id, part.about, part.facts)
 
@@ -244,7 +245,7 @@ def test_every_finding_of_an_outage_can_be_printed():
 def test_each_row_has_its_way_out(facts, situation_id, command):
     situation = situations(facts)[0]
 
-    assert (situation.id, situation.command.removeprefix("balsadm ")) == (situation_id, command)
+    assert (situation.id, str(situation.command).removeprefix("balsadm ")) == (situation_id, command)
     assert all(Texts(language)(f"situation.{situation.id}", **situation.fields) for language in LANGUAGES)
 
 
@@ -284,7 +285,7 @@ def test_a_file_is_restored_from_its_host_or_declined():
 @pytest.mark.parametrize(("facts", "answers", "action"), ANSWERED)
 def test_an_answer_gives_a_situation_its_action(facts, answers, action):
     assert situations(facts)[0].action is None
-    assert " ".join(situations(facts, answers)[0].action.arguments) == action
+    assert " ".join(situations(facts, answers)[0].action.line.words) == action
 
 
 def test_a_tie_between_hashes_is_left_to_the_operator():
@@ -298,13 +299,13 @@ def test_a_wrong_owner_is_corrected_before_the_chosen_history_is_installed():
     facts = with_last(replace(ONE_DOWN, copies=(SNAPSHOT,)), host=host)
 
     assert situations(facts)[0].id is SituationId.WRITES_ELSEWHERE
-    assert situations(facts, Answers(source=SNAPSHOT.name))[0].command == "chown"
+    assert str(situations(facts, Answers(source=SNAPSHOT.name))[0].command) == "chown"
 
 
 def test_no_merge_is_advised_beside_a_second_cluster():
     first, *_ = situations(survey("up", copies=(FORKED,), rivals=(RIVAL,)), Answers())
 
-    assert (first.id, first.command) == (SituationId.TWO_HISTORIES, "balsadm recover --from /saved.db")
+    assert (first.id, str(first.command)) == (SituationId.TWO_HISTORIES, "balsadm recover --from /saved.db")
 
 
 def test_a_dropped_member_is_one_situation_on_its_host_and_with_the_cluster_file():

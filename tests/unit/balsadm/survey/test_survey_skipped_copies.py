@@ -97,5 +97,5 @@ def test_the_note_on_a_backup_says_how_to_end_the_reports_of_status():
 
     note_possible_losses(output, [current, backup])
 
-    commands = [step.command for call in output.show.call_args_list for step in call.args[0].next_steps]
+    commands = [str(step.command) for call in output.show.call_args_list for step in call.args[0].next_steps]
     assert commands == ["balsadm diff --from latest", "balsadm recover --from m1"]

@@ -66,23 +66,25 @@ def discards_data(command):
 
 @pytest.mark.parametrize(("facts", "situation_id"), [example[:2] for example in EXAMPLES])
 def test_a_failed_reading_never_gives_a_clean_result_or_another_repair_that_discards_data(facts, situation_id):
-    justified = {situation.command for situation in situations(facts)}
+    justified = {str(situation.command) for situation in situations(facts)}
 
     for reading, partial in failed_readings(facts):
         situation = situations(partial)[0]
 
         if situation.id is SituationId.HEALTHY and situation_id != "healthy":
             assert situation.members, f"without the {reading}, nothing is named as unverified"
-        assert situation.command in justified or not discards_data(situation.command), reading
+        assert str(situation.command) in justified or not discards_data(str(situation.command)), reading
         for finding in with_way_out_first([], situation):
-            assert finding.remedy == situation.command
+            assert str(finding.remedy) == str(situation.command)
             assert all(Texts(language).finding(finding.id, "", finding.facts) for language in LANGUAGES)
 
 
 def test_compared_keys_decide_if_a_compaction_has_made_a_hash_unreadable():
     facts = survey("up", "up", "up", rivals=AHEAD[:1], copies=(copy_of(CopyKind.MEMBER, "m1", 110),))
 
-    assert situations(without_hashes(facts, ["m1"], Unknown("compacted")))[0].command == "balsadm recover --from m1"
+    assert (
+        str(situations(without_hashes(facts, ["m1"], Unknown("compacted")))[0].command) == "balsadm recover --from m1"
+    )
 
 
 def test_an_unreadable_journal_is_named_and_hides_no_other(tmp_path, monkeypatch):

@@ -11,26 +11,26 @@ from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.formats.generations import OUTDATED, RECIPIENTS, Generation
 from balsad.balsadm.backup.formats.guard_records import GuardRecord, Role, read_guards
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.times import format_local_time
 
-PROTECT: Final = "balsadm protect"
-CHECK_TARGET: Final = "balsadm backup check"
+PROTECT: Final = balsadm("protect")
+CHECK_TARGET: Final = balsadm("backup check")
 _DISPLACED_MAX: Final = 2
 _REMEDIES: Final = {
     **dict.fromkeys((OUTDATED, "encryption-dropped", "target-emptied"), PROTECT),
-    **dict.fromkeys(("user-wanted", "not-permitted"), f"{PROTECT} --user root"),
-    **dict.fromkeys(("unreachable", "no-answer", "no-voting-member", "watch-silent"), "balsadm doctor"),
-    "target-empty": "balsadm backup run",  # `backup check` would accept the mount point as a new target.
-    "history-in-use": "balsadm backup list",
+    **dict.fromkeys(("user-wanted", "not-permitted"), PROTECT.with_arguments("--user", "root")),
+    **dict.fromkeys(("unreachable", "no-answer", "no-voting-member", "watch-silent"), balsadm("doctor")),
+    "target-empty": balsadm("backup run"),  # `backup check` would accept the mount point as a new target.
+    "history-in-use": balsadm("backup list"),
 }
 
 
-def remedy_for(problem_id: str, user: str) -> str:
+def remedy_for(problem_id: str, user: str) -> NextCommand:
     """The command for an error that keeps an archiver from storing changes."""
     if problem_id == "wrong-password":
-        return f"{PROTECT} --user {quote(user or 'root')}"
+        return PROTECT.with_arguments("--user", user or "root")
     return _REMEDIES.get(problem_id, CHECK_TARGET)
 
 
@@ -76,4 +76,4 @@ def guard_findings(guards: Sequence[GuardRecord], user: str, now: float) -> Iter
         hosts = ", ".join(guard.host for guard in running)
         yield Finding(id="guards-take-turns", remedy=CHECK_TARGET, facts={"count": count, "hosts": hosts})
     if running and not any(guard.can_test_restores for guard in running):
-        yield Finding(id="no-restore-tests", severity="info", remedy=f"{PROTECT} --identity FILE")
+        yield Finding(id="no-restore-tests", severity="info", remedy=PROTECT.with_arguments("--identity", "FILE"))

@@ -41,6 +41,7 @@ from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.restore_points.retention import expired_backups
 from balsad.balsadm.backup.restore_points.users import users_periods
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.shell import command_line
@@ -166,7 +167,9 @@ def backup_health(settings: BackupSettings, revision: int, archive: Archive | No
         history, health = read()
     if (lost := _overtaken_timeline(settings.session, archive, history, health)) is not None:
         facts = {"state": OVERTAKEN, "revision": health.revision, "saved": lost.reached}
-        finding = Finding(id="data-lost", about=health.cluster, severity="error", remedy="balsadm recover", facts=facts)
+        finding = Finding(
+            id="data-lost", about=health.cluster, severity="error", remedy=balsadm("recover"), facts=facts
+        )
         health = replace(health, findings=(finding, *health.findings), lost_ms=_end_ms(lost))
     archive.metadata.save()
     expiring = expired_backups(history, settings.keep(), datetime.now(UTC))
@@ -272,7 +275,7 @@ def _with_guards(settings: BackupSettings, archive: Archive, health: BackupHealt
             Finding(id=STALE_SHEET, severity="info" if is_pending else "warning", remedy=PROTECT, facts={"path": path})
         )
     # A running archiver knows why it is behind. Without one, `protect` starts one.
-    remedy = "balsadm guard status" if any(guard.is_running(now) for guard in guards) else PROTECT
+    remedy = balsadm("guard status") if any(guard.is_running(now) for guard in guards) else PROTECT
     own = [replace(old, remedy=remedy) if old.id == "changes-behind" else old for old in health.findings]
     if generation.updates_for(own_table(settings)):  # It is this host's key that is wrong, not that of the backups.
         own = [old for old in own if old.facts.get("cause") != "other-key"]
@@ -289,7 +292,7 @@ def _with_key_state(settings: BackupSettings, health: BackupHealth) -> BackupHea
     findings = health.findings
     if (path := settings.text("identity")) and _is_missing(path) and not settings.is_copy:
         facts = {"cause": "key-missing", "state": "key-missing", "path": path, "last": health.latest_revision}
-        remedy, otherwise = command_line("cp", "COPY-OF-THE-KEY", path), f"{PROTECT} --new-key"
+        remedy, otherwise = command_line("cp", "COPY-OF-THE-KEY", path), PROTECT.with_arguments("--new-key")
         findings += (
             Finding(id="latest-not-restorable", about=health.cluster, remedy=remedy, otherwise=otherwise, facts=facts),
         )
@@ -486,27 +489,27 @@ def _revision_before_loss(history: ClusterHistory, revision: int, now: float) ->
 
 
 def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iterator[Finding]:
-    def finding(finding_id: str, severity: str, remedy: str, **facts: object) -> Finding:
+    def finding(finding_id: str, severity: str, remedy: Advice, **facts: object) -> Finding:
         return Finding(id=finding_id, about=health.cluster, severity=severity, remedy=remedy, facts=facts)
 
     if health.is_target_full:
-        yield finding("backup-target-full", "error", "balsadm backup prune", url=health.target)
+        yield finding("backup-target-full", "error", balsadm("backup prune"), url=health.target)
     current = history.current
     if current is None:
         yield from damage_findings(history)
         return
     if health.is_cluster_behind and _is_continued_elsewhere(history, health.revision):
         fields = {"state": "elsewhere", "addresses": ", ".join(current.timeline.addresses), "saved": current.reached}
-        yield finding("data-lost", "error", "balsadm protect", revision=health.revision, **fields)
+        yield finding("data-lost", "error", balsadm("protect"), revision=health.revision, **fields)
     elif health.is_cluster_behind:
         saved = _revision_before_loss(history, health.revision, now)
-        yield finding("data-lost", "error", "balsadm recover", revision=health.revision, saved=saved)
+        yield finding("data-lost", "error", balsadm("recover"), revision=health.revision, saved=saved)
     refusal = health.latest_refusal
     if health.other_key_backup:
         yield finding(
             "latest-not-restorable",
             "error",
-            "balsadm backup run",
+            balsadm("backup run"),
             cause="other-key",
             state="other-key",
             name=health.other_key_backup,
@@ -516,10 +519,10 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
         severity, remedy = (
             ("warning", "recover") if isinstance(refusal, EmptiedClusterError) else ("error", "backup run")
         )
-        yield finding("latest-not-restorable", severity, f"balsadm {remedy}", cause=refusal.id, last=current.reached)
+        yield finding("latest-not-restorable", severity, balsadm(remedy), cause=refusal.id, last=current.reached)
     for name in health.failed_verifications[:1]:
-        failed = finding("backup-verification-failed", "error", "balsadm backup run", name=name)
-        yield replace(failed, otherwise=f"balsadm backup show {name}")
+        failed = finding("backup-verification-failed", "error", balsadm("backup run"), name=name)
+        yield replace(failed, otherwise=balsadm("backup show", name))
     yield from damage_findings(history)
     if health.is_lagging:
         since = format_local_time(health.stored_ms / 1000)
@@ -532,7 +535,7 @@ def _findings(history: ClusterHistory, health: BackupHealth, now: float) -> Iter
 def damage_findings(history: ClusterHistory) -> Iterator[Finding]:
     if files := history.damaged_files:
         facts = {"count": len(files), "file": files[0], "url": redact(history.url)}
-        yield Finding(id="backup-damaged", about=history.name, remedy="balsadm backup verify --all", facts=facts)
+        yield Finding(id="backup-damaged", about=history.name, remedy=balsadm("backup verify", "--all"), facts=facts)
 
 
 def cluster_revision(session: ClusterSession) -> int:

@@ -14,6 +14,7 @@ from pathlib import Path
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.config.cluster_file import KnownCluster
@@ -29,11 +30,11 @@ class InstalledJob:
         return systemd.main_unit(self.job)
 
     @property
-    def installer(self) -> list[str]:
+    def installer(self) -> NextCommand:
         """The command that installs it, or with --remove removes it."""
         if self.job.kind is JobKind.GUARD:
-            return ["balsadm", "guard", "install"]
-        return ["balsadm", "backup", "schedule", *(["--follow"] if self.job.kind is JobKind.FOLLOW else [])]
+            return balsadm("guard install")
+        return balsadm("backup schedule", *(["--follow"] if self.job.kind is JobKind.FOLLOW else []))
 
 
 def installed_jobs(cluster: KnownCluster) -> Iterator[InstalledJob]:
@@ -68,7 +69,7 @@ def job_findings(cluster: KnownCluster) -> Iterator[Finding]:
             flags += [f"--{name}", value] if value and job.kind is not JobKind.GUARD else []
         if missing := _missing_program(installed.program):
             facts = {"state": "program", "path": missing}
-            remedy = command_line(*installed.installer, *flags)
+            remedy: Advice = installed.installer.with_arguments(*flags)
             yield Finding(id="backup-job-broken", about=unit, severity="error", remedy=remedy, facts=facts)
             continue
         with suppress(Problem):  # systemd is not running.

@@ -33,8 +33,8 @@ from balsad.balsadm.backup.schedule.handshake import Handshake, Response
 from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire, remove_expired_backups
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem, ignored
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines
@@ -116,7 +116,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         if generation.updates_for(table):
             options = replace(options, keep=Keep())  # The backup is still useful, but it removes nothing.
             facts = generation.outdated_facts(table, archive.target.url)
-            context.output.find(OUTDATED, remedy="balsadm protect", host=socket.gethostname(), **facts)
+            context.output.find(OUTDATED, remedy=balsadm("protect"), host=socket.gethostname(), **facts)
         progress = _Progress(context)
         outcome = ensure_backup(
             lambda own: BackupRun(source, archive, spool, own, progress).run(), archive, spool, options, progress
@@ -127,7 +127,7 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         raise
     spool.set_target_full(is_full=False)
     for member in sorted(source.outvoted):
-        remedy = command_line("balsadm", "recover", "member", member)
+        remedy = balsadm("recover member", member)
         context.output.find("member-outvoted", about=member, remedy=remedy)
     return outcome
 
@@ -221,9 +221,9 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     )
     context.output.table(("step", "what", "took"), rows)
     if outcome.kept == 1 and not (outcome.failures or backup_place.is_scheduled(context) or context.selects_copy):
-        command = "balsadm protect"
+        command = balsadm("protect")
         if context.session.connection.cluster is None or not context.backups.text("target"):
-            command += " --target URL"
+            command = command.with_arguments("--target", "URL")
         context.output.say("backup.next", command=context.output.advice(command))
     context.output.find_errors(outcome.failures)
     _report_target(context, archive, outcome)
@@ -232,7 +232,7 @@ def _report(context: Context, archive: Archive, outcome: BackupOutcome) -> None:
     if manifest.left_out:
         context.output.report(v2_finding(manifest.member.name, "info"))
     if not context.backups.text("target") and os.path.isdir(archive.target.url):
-        remedy = f"balsadm backup run --target s3://BUCKET/{context.session.connection.name or 'NAME'}"
+        remedy = balsadm("backup run", "--target", f"s3://BUCKET/{context.session.connection.name or 'NAME'}")
         context.output.find("backup-same-disk", remedy=remedy, path=archive.target.url)
 
 
@@ -254,7 +254,7 @@ def _report_target(context: Context, archive: Archive, outcome: BackupOutcome) -
         and outcome.manifest.revision < timeline.parent_revision
     ):
         revision, saved = outcome.manifest.revision, timeline.parent_revision
-        context.output.find("data-lost", about=about, remedy="balsadm recover", revision=revision, saved=saved)
+        context.output.find("data-lost", about=about, remedy=balsadm("recover"), revision=revision, saved=saved)
     if outcome.not_removed is not None:
         why = outcome.not_removed.facts.get("reason", outcome.not_removed.id)
         context.output.find("not-removed", severity="info", url=archive.target.url, reason=why)
@@ -319,7 +319,7 @@ def list_all(context: Context) -> None:
     context.output.table(columns, rows, header=True)
     snapshots = list_snapshots(archive.target, archive.items)
     if not listed and not snapshots:
-        context.output.say("backup.none", url=archive.target.url, command=context.output.advice("balsadm backup run"))
+        context.output.say("backup.none", url=archive.target.url, command=context.output.advice(balsadm("backup run")))
     is_full = is_target_full(context.backups, archive)
     keys, max_lag_s = context.backups.readable_keys(), context.backups.max_lag_s(archive.target.url)
     health = [
@@ -339,7 +339,7 @@ def list_all(context: Context) -> None:
             # Scripts use `list` to find a backup after a failure, so these do not change its exit code.
             context.output.report(*map(_as_warning, cluster_health.findings))
     if (second := context.backups.for_copy()) is not None:
-        command = command_line("balsadm", "backup", "list", "--target", second.text("target"))
+        command = balsadm("backup list", "--target", second.text("target"))
         context.output.say("backup.list-copy", command=context.output.advice(command))
     _check_age(context, own.backups if own else [backup for _, _, backup in listed], snapshots, now)
 
@@ -366,7 +366,7 @@ def _check_age(context: Context, backups: Sequence[Backup], snapshots: Sequence[
             backup.state == "proven" and backup.is_usable and abs(now - backup.manifest.taken) <= age
             for backup in backups
         ):
-            context.output.find("backup-old", severity="error", remedy="balsadm backup run", age=max_age)
+            context.output.find("backup-old", severity="error", remedy=balsadm("backup run"), age=max_age)
 
 
 def _facts(backup: Backup) -> dict[str, object]:

@@ -33,9 +33,9 @@ from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cli.backup.protect_report import ProtectedTarget, Protection, protection_report, unprotected
 from balsad.balsadm.cli.monitoring import guard
 from balsad.balsadm.cli.names import refuse_empty
@@ -191,7 +191,7 @@ def _log_in(context: Context) -> None:
         if problem.id != "wrong-password" or not is_saved:
             raise
         if not (context.given("user") or sys.stdin.isatty()):
-            command = command_line("balsadm", "protect", "--user", connection.user_name)
+            command = balsadm("protect", "--user", connection.user_name)
             context.output.note("protect.password-unasked", command=context.output.advice(command))
             raise problem.suggest(command) from problem.__cause__
         context.output.note("protect.password-changed", user=connection.user_name)
@@ -323,7 +323,7 @@ def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
     if former is None or any(is_same_target(former.archive.target.url, store["target"]) for store in draft.stores):
         return
     moved = {record.host for record in draft.stored[0].guards} | {socket.gethostname()}
-    remedy = command_line("balsadm", "protect", "--target", redact(draft.policy["target"]))
+    remedy = balsadm("protect", "--target", redact(draft.policy["target"]))
     for host in sorted({record.host for record in former.guards if not record.is_lost(now)} - moved):
         facts = {"url": redact(former.archive.target.url)}
         yield Finding(id="protect-guard-left", about=host, remedy=remedy, facts=facts)
@@ -332,7 +332,7 @@ def _guards_left_behind(draft: Draft) -> Iterator[Finding]:
 def _other_jobs(cluster: KnownCluster) -> Iterator[Finding]:
     for installed in installed_jobs(cluster):
         if installed.job.kind is not JobKind.GUARD:
-            remedy = command_line(*installed.installer, "--remove")
+            remedy = installed.installer.with_arguments("--remove")
             yield Finding(id="protect-other-job", about=installed.unit, severity="info", remedy=remedy)
 
 

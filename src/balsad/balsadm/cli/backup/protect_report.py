@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.output.report import Detail, Headline, Item, NextStep, Report, Table
 from balsad.balsadm.output.terminal import Color
@@ -79,17 +80,17 @@ def unprotected(protection: Protection) -> Iterator[Finding]:
         yield v2_finding(protection.v2_member, "warning")
     yield from protection.findings
     if all(target.is_directory for target in targets):
-        yield Finding(id="protect-only-directories", remedy="balsadm protect --copy s3://BUCKET/PREFIX")
+        yield Finding(id="protect-only-directories", remedy=balsadm("protect", "--copy", "s3://BUCKET/PREFIX"))
     elif len(targets) == 1:
-        yield Finding(id="protect-one-target", severity="info", remedy="balsadm protect --copy URL")
+        yield Finding(id="protect-one-target", severity="info", remedy=balsadm("protect", "--copy", "URL"))
     if not protection.is_encrypted:
-        yield Finding(id="protect-unencrypted", remedy="balsadm protect --encrypt")
+        yield Finding(id="protect-unencrypted", remedy=balsadm("protect", "--encrypt"))
     elif not protection.key_file:
-        yield Finding(id="protect-no-identity", severity="info", remedy="balsadm protect --identity FILE")
+        yield Finding(id="protect-no-identity", severity="info", remedy=balsadm("protect", "--identity", "FILE"))
     if any(target.keeps_all for target in targets):
-        yield Finding(id="protect-keeps-all", remedy="balsadm protect --keep-daily 14 --keep-weekly 8")
+        yield Finding(id="protect-keeps-all", remedy=balsadm("protect", "--keep-daily", "14", "--keep-weekly", "8"))
     if not protection.has_channels:
-        yield Finding(id="protect-no-alerts", remedy="balsadm guard test", facts={"name": protection.name, **file})
+        yield Finding(id="protect-no-alerts", remedy=balsadm("guard test"), facts={"name": protection.name, **file})
     if protection.has_public_secrets:
         yield Finding(id="protect-public-secrets", remedy=command_line("chmod", "600", file["path"]), facts=file)
     if standby := [target.url for target in targets if target.is_standby]:

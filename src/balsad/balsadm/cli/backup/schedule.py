@@ -13,6 +13,7 @@ from balsad.balsadm.backup.schedule.cron import cron_line
 from balsad.balsadm.backup.schedule.installed import installed_jobs
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import parse_duration
@@ -114,11 +115,13 @@ def _install(context: Context, given: Job) -> None:
             output.say("backup.keep-noted", path=job.cluster.path, daily=KEEP["daily"], weekly=KEEP["weekly"])
     replaced = earlier.target_url if earlier else "" if job.target else policy.get("target", "")
     if replaced and not is_same_target(replaced, job.target_url):
-        output.find("schedule-replaced", remedy="balsadm protect --target URL --copy URL", url=redact(replaced))
+        output.find(
+            "schedule-replaced", remedy=balsadm("protect", "--target", "URL", "--copy", "URL"), url=redact(replaced)
+        )
     if job.target:
         output.find("schedule-own-target", unit=installation.unit, url=observed[0].url)
     if not job.target_url:
-        output.find("backup-same-disk", remedy="balsadm protect --target URL", path=observed[0].url)
+        output.find("backup-same-disk", remedy=balsadm("protect", "--target", "URL"), path=observed[0].url)
 
 
 def _with_saved_flags(job: Job, *, saves_every: bool) -> Job:

@@ -15,6 +15,7 @@ from balsad.balsadm.backup.configuration.selection import find_backup, load_hist
 from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
 from balsad.balsadm.backup.verification.verify import drill_backup
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cli.backup import backup_place
@@ -68,7 +69,7 @@ def _verify_backup(context: Context, name: str) -> None:
             archive.read(backup, identities, None, meter.advance)
         context.output.say("backup.verified", name=backup.name, parts=len(backup.manifest.parts))
         if replace(backup, damaged_files=()).state == "failed":
-            remedy = f"balsadm backup show {backup.name}"
+            remedy = balsadm("backup show", backup.name)
             context.output.find("backup-verification-failed", severity="error", remedy=remedy, name=backup.name)
     verify_segments(context, archive, stored)
     if name == "latest":
@@ -98,7 +99,7 @@ def _report_lost_backups(context: Context, history: ClusterHistory, verified: Ba
     timelines = [history.find(context.flag("timeline"))] if context.flag("timeline") else history.timelines
     lost = [entry.name for stored in timelines for entry in stored.lost_backups]
     for name in (name for name in (*history.unassigned_manifests, *lost) if name > verified.name):
-        context.output.find("manifest-altered", severity="error", about=name, remedy="balsadm backup run")
+        context.output.find("manifest-altered", severity="error", about=name, remedy=balsadm("backup run"))
 
 
 def _verify_all(context: Context) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
@@ -100,13 +101,13 @@ def _report_file(context: Context, file: FileUsage, current: int | None) -> None
     context.output.say("du.file", size=humanize_bytes(file.size))
     context.output.table(("part", "size"), rows)
     if file.free is not None and 2 * file.free > file.size > _DEFRAGMENT_BYTES_MIN:
-        context.output.say("du.mostly-free", command=context.output.advice("balsadm recover space --dry-run"))
+        context.output.say("du.mostly-free", command=context.output.advice(balsadm("recover space", "--dry-run")))
 
 
 def _report_history(context: Context, usage: Usage) -> None:
     tree = usage.file.history_prefix if usage.file else None
     if tree is None:
-        context.output.say("du.mostly-history", command=context.output.advice("balsadm recover space --dry-run"))
+        context.output.say("du.mostly-history", command=context.output.advice(balsadm("recover space", "--dry-run")))
     else:
         context.output.say("du.history-prefix", prefix=label(context.text, tree.prefix), size=humanize_bytes(tree.size))
 

@@ -9,6 +9,7 @@ from http.client import HTTPException
 from typing import Final
 
 from balsad.balsadm.base.next_command import (
+    balsadm,
     restart_with,
 )
 from balsad.balsadm.base.problem import Problem
@@ -32,7 +33,7 @@ _LIMITS: Final = {
     "database": "--quota-backend-bytes",
     "wal": "--snapshot-count, --max-wals",
     "snapshots": "--max-snapshots",
-    "old": "balsadm recover clean",
+    "old": str(balsadm("recover clean")),
 }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
@@ -19,9 +19,9 @@ def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
     output.result.pop("possible_losses", None)  # that of an earlier survey
     losses = []
     current = next((copy for copy in copies if copy.relation is Relation.CURRENT), None)
-    keep = command_line("balsadm", "recover", "--from", current.name) if current and current.is_running else ""
+    keep = balsadm("recover", "--from", current.name) if current and current.is_running else ""
     for copy in copies:
-        command = command_line("balsadm", "diff", "--from", copy.name)
+        command = balsadm("diff", "--from", copy.name)
         if copy.is_possible_loss or copy.is_marked:
             output.withdraw(command)  # the note of an earlier survey is outdated
         if keep and copy.is_marked and copy.kind is CopyKind.BACKUP:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.cli.diagnosis.doctor import report_failure
@@ -68,7 +69,7 @@ def _show(context: Context, report: Examination, findings_max: int | None = None
     found = findings_report(context.text, shown)
     output.show(replace(found, situation=(), result=found.situation))
     if count := len(report.findings) - len(shown):
-        output.show(Report(later_steps=[NextStep.of("doctor.more", "balsadm doctor", count=count)]))
+        output.show(Report(later_steps=[NextStep.of("doctor.more", balsadm("doctor"), count=count)]))
     if report.failure is not None:
         report_failure(output, report, shown)
     output.show_next_steps()
@@ -110,7 +111,7 @@ def _show_leftovers(context: Context) -> None:
     except (OSError, Problem):
         return  # a user who cannot read the journals has run no repair
     if size >= _LEFTOVER_BYTES_MIN or (size and context.output.is_verbose):
-        clean = NextStep.of("status.leftovers", "balsadm recover clean", can_wait=True, size=humanize_bytes(size))
+        clean = NextStep.of("status.leftovers", balsadm("recover clean"), can_wait=True, size=humanize_bytes(size))
         context.output.show(Report(next_steps=[clean]))
 
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -122,8 +123,8 @@ def _findings(sample: ClusterSample) -> list[Finding]:
             findings.append(Finding(id="member-unavailable", about=member.name, remedy="", facts=facts))
         elif member.name not in stalled and (member.error or not member.has_leader):
             facts = {"reason": member.error, "state": "unread" if member.error else "no-leader"}
-            findings.append(Finding(id="member-unavailable", about=member.name, remedy="balsadm status", facts=facts))
-    return [replace(finding, remedy="") if finding.remedy == "balsadm top" else finding for finding in findings]
+            findings.append(Finding(id="member-unavailable", about=member.name, remedy=balsadm("status"), facts=facts))
+    return [replace(finding, remedy="") if finding.remedy == balsadm("top") else finding for finding in findings]
 
 
 def _sentence(texts: Texts, finding: Finding) -> str:

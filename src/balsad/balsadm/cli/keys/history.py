@@ -6,8 +6,9 @@ import os
 import sys
 from contextlib import suppress
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
-from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
 from balsad.balsadm.history import FileState, LiveState, State, Version, differences
 from balsad.balsadm.history.points import BACKUP, FILE, with_stored, with_stored_deletions
@@ -109,8 +110,8 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
         output.say("past.more-versions", limit=limit)
     largest = max(deletions, key=lambda deletion: deletion.count)
     point = f"{when.partition('@')[0]}@{largest.first - 1}" if when.startswith((BACKUP, FILE)) else largest.first - 1
-    command = command_line(
-        "balsadm", "rollback", os.fsdecode(prefix), "--prefix", "--to", str(point), *context.given("target", "identity")
+    command = balsadm(
+        "rollback", os.fsdecode(prefix), "--prefix", "--to", str(point), *context.given("target", "identity")
     )
     output.say("past.deletions-next", revision=largest.first, command=context.session.for_this_cluster(command))
     return True

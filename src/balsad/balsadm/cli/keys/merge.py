@@ -43,7 +43,7 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
     with closing(FileState(source.path)) as copy:
         if prefix and not context.session.call(copy.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix))
-        way_out = f"{source_of_restore(context).restore_prefix(prefix)} --dry-run"
+        way_out = source_of_restore(context).restore_prefix(prefix).with_arguments("--dry-run")
         merge = Merge(context.session, copy, source.name, prefix, way_out)
         check_quota(context, copy, merge.sizes)
         _show(context, merge, source.name)

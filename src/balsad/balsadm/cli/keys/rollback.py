@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
-from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import (
     Source,
     rollback_report,
@@ -51,7 +52,7 @@ def rollback(context: Context) -> None:
             check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))
             _warn_if_terminating(context, name, old)
             if namespace := re.fullmatch(f"{ROOT}/namespaces/([^/]+)", shown(name)):
-                remedy = command_line("balsadm", "k8s", "undo", "namespace", namespace[1])
+                remedy = balsadm("k8s undo", "namespace", namespace[1])
                 context.output.find("namespace-key-only", severity="info", about=namespace[1], remedy=remedy)
         put_back(
             context, old, name if is_prefix else [name], source_at(context, when), delete_added=True, txn_ops=txn_ops
@@ -75,7 +76,7 @@ def _warn_if_terminating(context: Context, name: bytes, old: State) -> None:
             else context.flags.text("to").partition("@")[0]
         )
         when = f"{source}@{when}"
-    remedy = f"balsadm rollback {quote(name)} --to {quote(when)}"
+    remedy = balsadm("rollback", name, "--to", when)
     context.output.find("was-going", about=shown(name), remedy=remedy)
 
 

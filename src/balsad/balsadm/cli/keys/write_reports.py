@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history.key_groups import describe_keys, group_keys
 from balsad.balsadm.history.lost_objects import describe_objects
@@ -32,23 +32,23 @@ class Source:
     restore_args: Sequence[str] = ()
     flags: Sequence[str] = ()
 
-    def restore_prefix(self, prefix: bytes) -> str:
-        return command_line("balsadm", "restore", *self.restore_args, *self.flags, b"--prefix=" + prefix)
+    def restore_prefix(self, prefix: bytes) -> NextCommand:
+        return balsadm("restore", *self.restore_args, *self.flags, b"--prefix=" + prefix)
 
     def can_select(self, key: bytes) -> bool:
         """Whether a command can restore this key alone."""
         return bool(self.point) and not is_prefix(key)
 
-    def take_value(self, key: bytes) -> str:
+    def take_value(self, key: bytes) -> NextCommand:
         if not self.can_select(key):
             return self.restore_prefix(key)
         return _rollback(key, "--to", self.point, *self.flags)
 
 
-def _rollback(key: bytes, *flags: str) -> str:
+def _rollback(key: bytes, *flags: str) -> NextCommand:
     if key.startswith(b"-"):
-        return command_line("balsadm", "rollback", *flags, "--", key)
-    return command_line("balsadm", "rollback", key, *flags)
+        return balsadm("rollback", *flags, "--", key)
+    return balsadm("rollback", key, *flags)
 
 
 # ---- lists of keys
@@ -99,7 +99,7 @@ def _cut(lines: Sequence[Item]) -> list[Item]:
     return [*map(Indented, first), *more, *(Detail(Indented(line)) for line in rest)]
 
 
-def _steps(condition: Note, commands: Iterable[str]) -> list[NextStep]:
+def _steps(condition: Note, commands: Iterable[NextCommand]) -> list[NextStep]:
     return [NextStep(None if number else condition, line) for number, line in enumerate(filter(None, commands))]
 
 
@@ -134,11 +134,11 @@ def objects_report(plan: ObjectPlan, source: Source) -> Report:
     return Report(cost=cost, next_steps=_steps(Note("objects.with-owners", {}), commands))
 
 
-def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: Source) -> list[str]:
+def _undo_commands(layout: ObjectLayout, keys: Iterable[bytes], source: Source) -> list[NextCommand]:
     if not source.point or not layout.roots:
         return []
     commands = describe_objects(layout.roots[0], set(keys), ()).commands(source.point).get("objects.missing", [])
-    return [f"{command} {command_line(*source.flags)}".rstrip() for command in commands[:_EXAMPLES_MAX]]
+    return [command.with_arguments(*source.flags) for command in commands[:_EXAMPLES_MAX]]
 
 
 def outcome_report(layout: ObjectLayout, outcome: Outcome, done: Note) -> Report:
@@ -224,7 +224,7 @@ def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Repor
 
 def _restore_absent(keys: Sequence[bytes], source: Source) -> list[NextStep]:
     """Name a key where that takes few commands: the prefix /jobs/5 would also set /jobs/50 back."""
-    named: list[str] = []
+    named: list[NextCommand] = []
     prefixes = []
     for group in _few_groups(keys):
         if (len(group) == 1 or len(keys) <= _EXAMPLES_MAX) and all(map(source.can_select, group)):
@@ -248,7 +248,7 @@ def after_merge_report(layout: ObjectLayout, plan: MergePlan, outcome: Outcome, 
     commands = (_rollback(key, "--to", str(revision)) for key in replaced[:_EXAMPLES_MAX])
     steps = _steps(Note("merge.undo", {}), commands)
     if len(replaced) > _EXAMPLES_MAX:
-        steps.append(NextStep(Note("merge.undo-more", {}), f"balsadm diff --from {revision}"))
+        steps.append(NextStep(Note("merge.undo-more", {}), balsadm("diff", "--from", str(revision))))
     if any(map(layout.directory, outcome.written)):
         steps.append(NextStep(Note("merge.restart", {}), can_wait=True))
     return Report(next_steps=steps)

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
@@ -119,7 +120,7 @@ def _delete_kind(context: Context, kind: str) -> None:
     if remaining:
         output.find("objects-remain", about=name, count=remaining)
         output.code = PARTLY
-    output.say("k8s.then-space", command=session.for_this_cluster("balsadm recover space"))
+    output.say("k8s.then-space", command=session.for_this_cluster(balsadm("recover space")))
 
 
 def _directory_of_kind(context: Context, kind: str, revision: int) -> str:
@@ -195,7 +196,7 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
         output.result["deleted"] = deleted_count
         if deleted_count:
             output.say("k8s.deleted", count=deleted_count)
-        output.say("rollback.undo", command=context.session.for_this_cluster(f"balsadm k8s undo {copy}"))
+        output.say("rollback.undo", command=context.session.for_this_cluster(balsadm("k8s undo", copy)))
 
 
 def choose(context: Context, state: State) -> Chosen:

@@ -59,7 +59,7 @@ def list_all(context: Context) -> None:
     for name, cas in outdated_cas(inventory).items():
         date, remedy = (
             f"{min(map(pem.expiry, cas)):%Y-%m-%d}",
-            CertificateChange("balsadm certs renew --ca --within 30d"),
+            CertificateChange.of("certs renew", "--ca", "--within", "30d"),
         )
         context.output.find("ca-outdated", severity="error", about=name, remedy=remedy, date=date)
     report_failures(context, inventory)

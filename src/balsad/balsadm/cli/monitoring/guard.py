@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.times import format_local_time, parse_duration
-from balsad.balsadm.cluster.session import of_cluster
 from balsad.balsadm.guard import channels, maintenance, messages, state
 from balsad.balsadm.guard.action_log import open_action_log, recent_entries
 from balsad.balsadm.guard.alerts import Alert, Notification
@@ -90,7 +90,7 @@ def test(context: Context) -> None:
     output, connection, settings = context.output, context.session.connection, load_settings(context)
     if not settings.channels and not settings.heartbeat:
         raise Problem("guard-no-way", code=USAGE, name=connection.title)
-    alert = Alert(id="test", text=context.text("guard.test"), remedy=of_cluster("balsadm doctor", connection.name))
+    alert = Alert(id="test", text=context.text("guard.test"), remedy=context.session.for_any_machine(balsadm("doctor")))
     for name, channel in settings.channels.items():
         with context.reporting():
             for is_resolved in (False, True):

@@ -12,6 +12,7 @@ from pkgutil import resolve_name
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import USAGE, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cli.diagnosis.copy_report import note_copies
@@ -126,7 +127,7 @@ class _Terminal:
         names = [*(copy.name for copy in situation.copies), *(member.name for member in report.facts.members)]
         sources = {recover_with("--from", name): name for name in names}
         commands = {name: command for command, name in sources.items()}
-        commands |= {str(step.number): step.command for step in menu}
+        commands |= {str(step.number): step.command for step in menu if isinstance(step.command, NextCommand)}
         while typed := self._read("question.history"):
             if command := commands.get(typed):
                 if command in sources:

@@ -7,6 +7,7 @@ from dataclasses import asdict, replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cli.diagnosis.copy_report import describe_copies
 from balsad.balsadm.cli.diagnosis.health_report import (
     below_headline,
@@ -97,7 +98,7 @@ class RecoverReport:
 
     def menu(self, situation: Situation) -> list[NextStep]:
         """The choices, numbered for a terminal. It shows each plan before it asks, so no choice needs a dry run."""
-        real_runs = {
+        real_runs: dict[Advice, Advice] = {
             recover_with("--from", copy.name, "--dry-run"): recover_with("--from", copy.name)
             for copy in situation.copies
         }

@@ -9,6 +9,7 @@ from datetime import timedelta
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.formats.guard_records import Role, read_guards
 from balsad.balsadm.backup.schedule.installed import installed_jobs, job_findings
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.report import NextStep, Report
@@ -26,7 +27,7 @@ def say_backups(context: Context, began: float) -> None:
         return
 
     def advise_status(text_id: str, **facts: object) -> None:
-        output.show(Report(later_steps=[NextStep(Note(text_id, facts), "balsadm status")]))
+        output.show(Report(later_steps=[NextStep(Note(text_id, facts), balsadm("status"))]))
 
     try:
         archive = context.backups.recent_archive(patient=False)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.output.report import Detail, NextStep, Report, Table
 from balsad.balsadm.texts import Note
@@ -22,7 +23,7 @@ def restored_directory(path: str, member: str, revision: int) -> Report:
             NextStep.of(
                 "restore.to-dir-serve", command_line("etcd", "--name", member, "--data-dir", path, *_OTHER_PORTS)
             ),
-            NextStep.of("restore.to-dir-read", command_line("balsadm", "ls", "--at", f"file:{path}")),
+            NextStep.of("restore.to-dir-read", balsadm("ls", "--at", f"file:{path}")),
         ],
     )
 

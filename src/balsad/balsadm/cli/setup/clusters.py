@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.next_command import balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
@@ -90,7 +90,7 @@ def _warn_unless_fit_for_backups(context: Context, settings: Mapping[str, Any], 
 def ask_cluster(context: Context, name: str, *, may_be_down: bool = False) -> tuple[dict[str, Any], Membership]:
     """Connect to a cluster that is not in the cluster file. Returns its ID and endpoints, and its members."""
     if context.given("kubernetes"):
-        command = command_line("balsadm", "cluster", "add", name or "NAME", *context.given(*KUBERNETES_FLAGS))
+        command = balsadm("cluster add", name or "NAME", *context.given(*KUBERNETES_FLAGS))
         raise Problem("pods-not-added", code=USAGE, command=command)
     if flags := context.given(*KUBERNETES_FLAGS):
         raise Problem("flag-needs-kubernetes", code=USAGE, flag=flags[0].partition("=")[0])
@@ -249,10 +249,10 @@ def remove(context: Context) -> None:
     known = context.session.cluster_file
     cluster = known.get(context.args[0])
     if installed := next(installed_jobs(cluster), None):
-        command = command_line("balsadm", "-C", cluster.name, *installed.installer[1:], "--remove")
+        command = of_cluster(installed.installer.with_arguments("--remove"), cluster.name)
         raise Problem("cluster-has-job", code=REFUSED, name=cluster.name, command=command)
     if unfinished(state_dir(os.environ, "repairs"), cluster.name):
-        command = command_line("balsadm", "-C", cluster.name, "recover", "resume")
+        command = of_cluster(balsadm("recover resume"), cluster.name)
         raise Problem("cluster-has-operation", code=REFUSED, name=cluster.name, command=command)
     copy = os.path.join(new_dir(state_dir(os.environ, "removed"), cluster.name), "clusters.toml")
     with os_errors_as("no-state-dir", code=USAGE, path=copy):

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding
 
 
@@ -28,7 +29,7 @@ def cert_usage(facts: Facts) -> Iterator[Finding]:
             continue
         for defect in _usage_defects(certificate):
             if defect.severity == "error" or certificate.about not in findings:
-                findings[certificate.about] = replace(defect, remedy="balsadm certs")
+                findings[certificate.about] = replace(defect, remedy=balsadm("certs"))
     yield from findings.values()
 
 

@@ -19,7 +19,9 @@ from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.next_command import (
+    Advice,
     MembershipEdit,
+    balsadm,
 )
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.member_health import host_fields
@@ -99,14 +101,14 @@ def _outdated_record(facts: Facts, expected_id: str | None) -> Iterator[Finding]
     """Report that the members agree on another cluster ID than the one in the cluster file."""
     if facts.recorded_id and expected_id and facts.recorded_id != expected_id and not facts.rivals:
         fields = {"found": expected_id, "wanted": facts.recorded_id, "state": "recorded"}
-        remedy: str = MembershipEdit(f'id = "{expected_id}"')
-        otherwise = ""
+        remedy: Advice = MembershipEdit(f'id = "{expected_id}"')
+        otherwise: Advice = ""
         if _is_behind_backups(facts):
             # The cluster started empty: recording its ID would abandon the old data.
             remedy, otherwise = RECOVER, remedy
             fields["variant"] = "behind"
         elif any(unread.source == "backups" and unread.is_fault for unread in facts.unread):
-            remedy, otherwise = "balsadm backup check", remedy
+            remedy, otherwise = balsadm("backup check"), remedy
             fields["variant"] = "unread"
         yield Finding(id="cluster-mismatch", about=facts.title, remedy=remedy, otherwise=otherwise, facts=fields)
 
@@ -170,13 +172,13 @@ def version_mixed(facts: Facts) -> Iterator[Finding]:
     for member in facts.responding:
         if facts.held_member and member.name == facts.held_member:
             fields = {"found": member.version, "wanted": series_name(newest), "state": "held"}
-            remedy = "balsadm upgrade --finalize"
+            remedy: Advice = balsadm("upgrade", "--finalize")
             yield Finding(id="version-mixed", about=member.name, severity="info", remedy=remedy, facts=fields)
         elif member.minor_version != newest:
             fields, remedy = {"found": member.version, "wanted": series_name(newest)}, member.start
             if next_series:
                 fields |= {"state": "skips", "following": next_series}
-                remedy = f"balsadm upgrade --check --to {next_series}"
+                remedy = balsadm("upgrade", "--check", "--to", next_series)
             yield Finding(id="version-mixed", about=member.name, remedy=remedy, facts=fields)
 
 

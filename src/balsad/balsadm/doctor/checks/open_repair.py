@@ -12,8 +12,10 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.next_command import (
+    Advice,
     MembershipEdit,
     NextCommand,
+    first_command,
 )
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
 from balsad.balsadm.survey.situations import situation_of
@@ -43,6 +45,7 @@ def defer_to_repair(facts: Facts, finding: Finding) -> Finding:
     return finding
 
 
-def _interferes(remedy: str) -> bool:
+def _interferes(remedy: Advice) -> bool:
     """Whether a remedy concerns the members or their data."""
-    return isinstance(remedy, MembershipEdit) or NextCommand.of(remedy).group in _REPAIR_COMMANDS
+    first = first_command(remedy)
+    return first.group in _REPAIR_COMMANDS if isinstance(first, NextCommand) else isinstance(first, MembershipEdit)

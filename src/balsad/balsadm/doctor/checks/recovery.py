@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
 
@@ -22,7 +23,7 @@ _OLD_HOURS: Final = 25
 def no_backup(facts: Facts) -> Iterator[Finding]:
     """Report a target without a verified backup."""
     if facts.backups is not None and all(backup.state != "proven" for backup in facts.backups):
-        yield Finding(id="no-backup", remedy="balsadm backup run")
+        yield Finding(id="no-backup", remedy=balsadm("backup run"))
 
 
 def backup_old(facts: Facts) -> Iterator[Finding]:
@@ -32,13 +33,13 @@ def backup_old(facts: Facts) -> Iterator[Finding]:
         return
     hours = int((facts.now - max(verified_times)) // _HOUR_S)
     if hours >= _OLD_HOURS:
-        yield Finding(id="backup-old", remedy="balsadm protect", facts={"age": f"{hours}h"})
+        yield Finding(id="backup-old", remedy=balsadm("protect"), facts={"age": f"{hours}h"})
 
 
 def backup_unproven(facts: Facts) -> Iterator[Finding]:
     """Report that the newest backup has not passed a restore test."""
     if facts.backups and max(facts.backups, key=lambda backup: backup.taken).state != "proven":
-        yield Finding(id="backup-unproven", remedy="balsadm backup verify --restore-test")
+        yield Finding(id="backup-unproven", remedy=balsadm("backup verify", "--restore-test"))
 
 
 def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
@@ -49,7 +50,7 @@ def backup_target_unreachable(facts: Facts) -> Iterator[Finding]:
     for unread in facts.unread:
         if unread.source == "backups" and unread.is_fault:
             fields = {"target": unread.about, "reason": unread.reason}
-            yield Finding(id="backup-target-unreachable", remedy="balsadm backup check", facts=fields)
+            yield Finding(id="backup-target-unreachable", remedy=balsadm("backup check"), facts=fields)
 
 
 def data_lost(facts: Facts) -> Iterable[Finding]:
@@ -81,5 +82,5 @@ def backup_same_disk(facts: Facts) -> Iterator[Finding]:
     if facts.copy_health is not None:  # there is a second target
         return
     if facts.backups and facts.machine is not None and facts.machine.shares_disk:
-        remedy = f"balsadm protect --copy s3://BUCKET/{facts.title}"
+        remedy = balsadm("protect", "--copy", f"s3://BUCKET/{facts.title}")
         yield Finding(id="backup-same-disk", remedy=remedy, facts={"path": facts.backup_target})

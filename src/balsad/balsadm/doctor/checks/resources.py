@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
 from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
 
-_RECOVER_SPACE: Final = "balsadm recover space"
+_RECOVER_SPACE: Final = balsadm("recover space")
 _DAY_S: Final = 86400.0
 _SOON_DAYS: Final = 14
 _HALF_FULL: Final = 0.5
@@ -133,7 +134,7 @@ def leader_changes(facts: Facts) -> Iterator[Finding]:
         return
     per_hour, count, hours_seen = max(observations)
     if per_hour > _CHANGES_AN_HOUR_MAX and count >= _CHANGES_MIN:
-        remedy = "balsadm doctor disk-slow peer-slow"
+        remedy = balsadm("doctor", "disk-slow", "peer-slow")
         yield Finding(id="leader-changes", remedy=remedy, facts={"count": count, "hours": hours_seen})
 
 
@@ -146,5 +147,5 @@ def applied_behind(facts: Facts) -> Iterator[Finding]:
     for member in facts.responding:
         behind = newest - member.applied
         if behind > LAG_ENTRIES_MAX and member.health in (Health.LAGGING, Health.PARTITIONED):
-            remedy = "balsadm doctor disk-slow peer-slow"
+            remedy = balsadm("doctor", "disk-slow", "peer-slow")
             yield Finding(id="applied-behind", about=member.name, remedy=remedy, facts={"count": behind})

@@ -28,7 +28,7 @@ def cert_expiry(facts: Facts) -> Iterator[Finding]:
             id="cert-expiry",
             about=certificate.about,
             severity="warning" if days >= 0 else "error",
-            remedy=CertificateChange("balsadm certs renew"),
+            remedy=CertificateChange.of("certs renew"),
             facts={
                 "date": date.fromtimestamp(certificate.expires_at).isoformat(),
                 "state": "valid" if days >= 0 else "expired",
@@ -44,7 +44,7 @@ def cert_names(facts: Facts) -> Iterator[Finding]:
         names = ",".join(_alt_name(name) for name in (*certificate.names, certificate.host))
         request = f"openssl req -new -key etcd-key.pem -subj /CN=etcd -addext {quote(f'subjectAltName={names}')}"
         fields = {"host": certificate.host, "names": ", ".join(certificate.names) or "-"}
-        remedy, by_hand = CertificateChange("balsadm certs renew"), f"{request} | {_SIGN}"
+        remedy, by_hand = CertificateChange.of("certs renew"), f"{request} | {_SIGN}"
         yield Finding(id="cert-names", about=certificate.about, remedy=remedy, otherwise=by_hand, facts=fields)
 
 

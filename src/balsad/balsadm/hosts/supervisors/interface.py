@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts import placement
@@ -249,7 +250,7 @@ class Supervisor(ABC):
     def require_upgradable(self, member: Installation) -> None:
         """Refuse a member whose program or image balsadm cannot change."""
         if member.server is not None and member.server.container:
-            raise Problem("upgrade-container", code=REFUSED, member=member.name).suggest("balsadm status")
+            raise Problem("upgrade-container", code=REFUSED, member=member.name).suggest(balsadm("status"))
 
     def pull_command(self, image: str) -> str:
         """What the operator types on this machine to download an image to the host."""

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import balsadm, for_cluster
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
 from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -46,8 +46,8 @@ def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[
     Path(DataDir(copy).db).unlink(missing_ok=True)  # the original stays on the host
     is_accepted = "accept-loss" in context.flags.flags and context.flags.on("accept-loss")
     if result.loss and context.flags.on("yes") and not context.flags.on("dry-run") and not is_accepted:
-        arguments = ["recover", "data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss"]
-        command = context.session.for_this_cluster(command_line("balsadm", *arguments))
+        again = balsadm("recover data", *context.given("from", "members", "only", "gone"), "--yes", "--accept-loss")
+        command = for_cluster(again, context.session.selection())
         raise Problem("salvage-loss", code=REFUSED, member=host.name, command=command)
     return path, not result.loss
 

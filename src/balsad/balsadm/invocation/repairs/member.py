@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 
+from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.doctor.repair_checks import refuse_expired_certificates, report_hidden
@@ -61,11 +62,11 @@ def _member_probes(launcher: Launcher) -> Iterator[Sequence[MemberStatus]]:
         yield probe_after_election(launcher.context.session)
 
 
-def _advise_on_old_program(context: Context, plan: MemberPlan) -> list[str]:
+def _advise_on_old_program(context: Context, plan: MemberPlan) -> Sequence[Advice]:
     """Returns the next commands. `upgrade` is no option: it needs the member to be healthy."""
     commands = reinstall_commands(plan)
     if commands:
-        both = " && ".join(map(context.session.for_this_cluster, commands))
+        both = context.output.advice(chain(*commands))
         context.output.note("member.reinstall", name=plan.member, command=both)
     # A member that starts again keeps the rollback of the upgrade possible.
     is_startable = plan.old_id and plan.host.is_certain and has_data(plan.host) and not supervisor_of(plan.host).pid()

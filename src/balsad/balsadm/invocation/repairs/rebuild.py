@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -169,9 +169,7 @@ def _export_command(context: Context, action: Rebuild, origin: RestoreOrigin) ->
     if origin.backup and context.flag("at"):  # a time such as `2h` would mean another point by then
         point = [origin.backup, f"--at={origin.revision}"]
     flags = context.given("target", "target-option", "identity", "timeline")
-    return context.session.for_this_cluster(
-        command_line("balsadm", "restore", *point, *flags, "--to-file", SNAPSHOT_PATH)
-    )
+    return context.session.for_this_cluster(balsadm("restore", *point, *flags, "--to-file", SNAPSHOT_PATH))
 
 
 def origin_of(context: Context, source: OpenedSource | None) -> RestoreOrigin:

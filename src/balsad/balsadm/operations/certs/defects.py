@@ -19,8 +19,8 @@ from balsad.balsadm.operations.certs.inventory import CertificateFile, Inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 
 WARNING_PERIOD: Final = timedelta(days=30)
-RENEW: Final = CertificateChange("balsadm certs renew")
-RENEW_CA: Final = CertificateChange("balsadm certs renew --ca")
+RENEW: Final = CertificateChange.of("certs renew")
+RENEW_CA: Final = CertificateChange.of("certs renew", "--ca")
 _REQUIRED_USAGES: Final = {
     Role.SERVER: pem.SERVER_AUTH,
     Role.PEER: pem.SERVER_AUTH,

@@ -9,8 +9,8 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
@@ -65,7 +65,7 @@ def require_quorum(members: Sequence[MemberStatus], disruption: Disruption) -> N
         raise Problem("last-member" if disruption.removes else "only-member", code=REFUSED, name=disruption.name)
     problem = Problem("quorum-would-be-lost", code=REFUSED, name=disruption.name, silent=", ".join(down) or "-")
     if cluster_health(members).has_quorum:
-        problem.suggest("balsadm doctor")  # `recover quorum` would refuse
+        problem.suggest(balsadm("doctor"))  # `recover quorum` would refuse
     raise problem
 
 
@@ -116,7 +116,7 @@ def require_healthy(members: Sequence[MemberStatus], problem_id: str = "roll-unh
             problem = Problem(
                 "roll-learner" if member.member.name else "roll-unstarted", code=REFUSED, member=member.name
             )
-            raise problem.suggest(command_line("balsadm", "member", "remove", member.name))
+            raise problem.suggest(balsadm("member remove", member.name))
     for member in members:
         if not member.is_healthy:
             raise Problem(problem_id, code=REFUSED, member=member.name, state=member.health.value)
@@ -127,7 +127,7 @@ def _require_no_alarm(members: Sequence[MemberStatus], cures: str) -> None:
     if alarms:
         names = [member.name for member in members if member.member.ID in alarms]
         problem = Problem("roll-alarm", code=REFUSED, members=", ".join(names) or "-")
-        raise problem.suggest("balsadm doctor" if "CORRUPT" in alarms.values() else "balsadm recover space")
+        raise problem.suggest(balsadm("doctor") if "CORRUPT" in alarms.values() else balsadm("recover space"))
 
 
 def refuse_finalizing(members: Sequence[MemberStatus], others: Sequence[MemberStatus], name: str) -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -150,7 +150,7 @@ def take_baseline(cluster: ClusterClient, connection: Connection, output: Report
 def report_forced_members(output: Reporter, members: Iterable[Installation]) -> None:
     """For an operation that adds a member. A repair by hand with --force-new-cluster often leaves that setting."""
     for member in filter(forces_new_cluster, members):
-        remedy = command_line("balsadm", "restart", member.name, "--unset", "force-new-cluster")
+        remedy = balsadm("restart", member.name, "--unset", "force-new-cluster")
         is_editable = member.next_start is not None and member.next_start.settings is not None
         output.find("force-new-cluster-set", about=member.name, remedy=remedy if is_editable else "")
 

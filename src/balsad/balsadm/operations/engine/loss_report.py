@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.plain import to_plain
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.survey.judgement import Judgement
@@ -57,10 +57,8 @@ def ways_back(copy: str, objects: LostObjects | None, merge: Note | None, digest
     if objects is not None:
         return list(objects.next_steps(copy, can_wait=True))
     if merge is not None:
-        return [NextStep(merge, command_line("balsadm", "restore", copy, "--merge"), can_wait=True, data_digest=digest)]
-    return [
-        NextStep.of("key-loss.by-prefix", command_line("balsadm", "restore", copy, "--prefix", "PREFIX"), can_wait=True)
-    ]
+        return [NextStep(merge, balsadm("restore", copy, "--merge"), can_wait=True, data_digest=digest)]
+    return [NextStep.of("key-loss.by-prefix", balsadm("restore", copy, "--prefix", "PREFIX"), can_wait=True)]
 
 
 def _about(text_id: str, names: Iterable[str]) -> list[Note]:

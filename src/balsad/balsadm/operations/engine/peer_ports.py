@@ -18,6 +18,7 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -79,7 +80,7 @@ def _require_other_evidence(
         report("peer-port-checked-elsewhere", host="localhost")
     else:
         problem = Problem("peer-port-unobserved", member=name, url=urls[0], sources=sources)
-        raise problem.suggest("balsadm doctor")
+        raise problem.suggest(balsadm("doctor"))
 
 
 def _connects_from_here(url: str) -> bool:

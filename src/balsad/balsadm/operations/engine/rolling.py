@@ -25,9 +25,9 @@ from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.backup.members.source import LiveHash
 from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -132,10 +132,10 @@ class RollingOperation(Operation[P]):
         """Whether it repairs the cluster, and so skips the observation period."""
         return bool(self.cures)
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         """The member whose restart was interrupted may be stopped."""
         name = restarting_member(self.journal)
-        return [command_line("balsadm", "restart", name), "balsadm doctor"] if name else super().way_forward()
+        return [balsadm("restart", name), balsadm("doctor")] if name else super().way_forward()
 
     def fail(self, problem: Problem) -> Problem:
         """A member that has died since its change gets its old files back. This needs no API."""
@@ -275,12 +275,12 @@ class RollingOperation(Operation[P]):
                     self.undo(change)
                     output.add_note("roll.undone", member=change.host.name)
                 else:
-                    output.find("roll-not-undone", severity="error", about=change.host.name, remedy="balsadm doctor")
+                    output.find("roll-not-undone", severity="error", about=change.host.name, remedy=balsadm("doctor"))
             except (Problem, RequestError) as error:
                 problem = self.runtime.session.problem_of(error)
                 if isinstance(problem, HostUnreachable):
                     raise
-                output.find("roll-undo-failed", severity="error", about=change.host.name, remedy="balsadm doctor")
+                output.find("roll-undo-failed", severity="error", about=change.host.name, remedy=balsadm("doctor"))
                 output.add_note(f"problem.{problem.id}", **problem.facts)
         with suppress(HostFailed):  # the failure is reported already
             supervisor_of(change.host).start()  # never leave a unit stopped or a manifest moved aside

@@ -34,9 +34,9 @@ from balsad.balsadm.base.journal import (
     refuse_second,
     unfinished,
 )
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, PlanChanged, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
@@ -201,7 +201,7 @@ class Runner:
             kind = kind_of(journal)
             if timeout_s is not None and not is_dry_run:
                 set_timeout(journal, timeout_s)
-            self.output.retry_command = "balsadm recover resume"
+            self.output.retry_command = balsadm("recover resume")
             operation = kind(connect(self.session, may_be_down=True), journal)
             operation.cluster.output = self.output
             intent, claim = operation.intent(), self._claim(journal)
@@ -248,7 +248,7 @@ class Runner:
             self.confirm(self._remaining_steps(operation))
         except Problem as problem:
             self.output.show_failure([Note("recover.asks-again", {})])
-            raise problem.suggest("balsadm recover abandon", "balsadm recover resume --yes") from None
+            raise problem.suggest(balsadm("recover abandon"), balsadm("recover resume", "--yes")) from None
         _refuse_overtaken(journal)
 
     def abandon(self, journal: Journal) -> None:
@@ -261,7 +261,7 @@ class Runner:
                 lines = {step.id: self._describe(step) for step in operation.steps()}
                 hosts, commands = operation.intent().hosts, operation.way_forward()
             except UnreadablePlanError:
-                lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), ["balsadm doctor"]
+                lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), [balsadm("doctor")]
             states = {step_id: journal.state_of(step_id) for step_id in lines}
             output.result.update(repair=journal.id, path=journal.directory, steps=states)
             progress = [Note(f"abandon.{states[step_id]}", {"step": line}) for step_id, line in lines.items()]
@@ -300,7 +300,7 @@ class Runner:
         intent = operation.intent()
         recorded = {
             "command": list(self.command),
-            COMMAND_LINE: self.output.retry_command,
+            COMMAND_LINE: str(self.output.retry_command or ""),
             BASELINE: to_plain(baseline),
             _OBSERVE_S: self.observation_s(journal),
             CHANGED_MEMBERS: None if intent.is_new_cluster else [host.name for host in intent.hosts],
@@ -387,7 +387,7 @@ class Runner:
         """Not a next command, because only the operator knows whether the host will return."""
         intent, listed = operation.intent(), operation.listed_as(name)
         if listed and not intent.is_new_cluster and name in intent.started:
-            command = command_line("balsadm", "member", "remove", listed, "--gone")
+            command = balsadm("member remove", listed, "--gone")
             self.output.show_failure([NextStep.of("operation.host-lost", command, member=name)])
 
     @contextmanager
@@ -406,19 +406,19 @@ class Runner:
                 problem.code = FAILED
                 # Repeating a completed restore would discard the writes since then.
                 is_complete = all(step.id in journal.done for step in operation.steps())
-                self.output.retry_command = "balsadm doctor" if is_complete else operation.command_line
+                self.output.retry_command = balsadm("doctor") if is_complete else operation.command_line
             elif isinstance(problem, lock.OvertakenError | OutdatedError):
                 problem.code = REFUSED if isinstance(problem, OutdatedError) else PARTLY
-                problem.suggest("balsadm recover abandon")
+                problem.suggest(balsadm("recover abandon"))
             else:
                 self.output.show_failure([Note("recover.partly", {})])
                 if isinstance(problem, HostUnreachable) and problem.may_be_lost:
                     self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
                 if isinstance(problem, LocalCopyDamaged):
-                    problem.suggest("balsadm recover abandon")
+                    problem.suggest(balsadm("recover abandon"))
                 else:
-                    problem.suggest("balsadm recover resume", "balsadm recover abandon")
+                    problem.suggest(balsadm("recover resume"), balsadm("recover abandon"))
             raise problem from problem.__cause__
 
 

@@ -22,8 +22,10 @@ from typing import Any, ClassVar, Final, Generic, TypeVar
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import END, Journal
+from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import REFUSED, Problem, reason
+from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
@@ -145,9 +147,9 @@ class Operation(ABC, Generic[P]):
         return self._parsed[1]
 
     @property
-    def command_line(self) -> str:
+    def command_line(self) -> NextCommand:
         """The command that began it; `balsadm doctor` if the journal has no `command_line`."""
-        return str(self.journal.facts.get(COMMAND_LINE) or "balsadm doctor")
+        return decode_command(self.journal.facts.get(COMMAND_LINE) or "") or balsadm("doctor")
 
     @property
     def goal(self) -> Goal[P]:
@@ -192,7 +194,7 @@ class Operation(ABC, Generic[P]):
         """The name or ID that selects a member at this point of the operation; empty if it is not listed."""
         return name
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         """The commands that lead to a healthy cluster once it is abandoned; alternatives, best first."""
         return [self.command_line]
 

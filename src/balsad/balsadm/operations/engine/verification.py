@@ -16,6 +16,8 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
+    NextCommand,
+    balsadm,
     restart_with,
 )
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
@@ -147,7 +149,7 @@ def _require_writes(cluster: ClusterClient, members: Sequence[MemberStatus]) -> 
     if alarms or not cluster.settled(cluster.accepts_writes):
         problem = Problem("still-full", reason="database space exceeded")
         statuses = [member.status for member in members if member.status is not None]
-        raise problem.suggest(quota_command(max(status.dbSize for status in statuses)), "balsadm recover space")
+        raise problem.suggest(quota_command(max(status.dbSize for status in statuses)), balsadm("recover space"))
 
 
 def _require_space(
@@ -180,8 +182,8 @@ def _quota_of_process(name: str, hosts: Sequence[MemberHost]) -> int:
         is_unlimited = installation.running.flags.get("quota-backend-bytes", "").startswith("-")
         if installation.host.quota_bytes or is_unlimited:
             return installation.host.quota_bytes
-    raise Problem("quota-unobserved", member=name).suggest("balsadm status")
+    raise Problem("quota-unobserved", member=name).suggest(balsadm("status"))
 
 
-def quota_command(size: int) -> str:
+def quota_command(size: int) -> NextCommand:
     return restart_with({"quota-backend-bytes": 2 * size})

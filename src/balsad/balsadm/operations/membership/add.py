@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -96,7 +97,7 @@ def plan_add(
     """Changes nothing. Raises Problem."""
     members = session.probe()
     if any(member.name == request.name for member in members):
-        raise Problem("member-exists", code=REFUSED, name=request.name).suggest("balsadm status")
+        raise Problem("member-exists", code=REFUSED, name=request.name).suggest(balsadm("status"))
     require_healthy(members, "membership-unhealthy")
     require_reachable_peer_urls(members)
     inspected = inspect_members(session, cluster)
@@ -150,7 +151,7 @@ def _choose_model(output: Reporter, members: Sequence[Installation], request: Ad
         member.refuse_owned(Task.ADD_MEMBER)
         if member.installer is Installer.KUBEADM:
             _report_kubeadm_steps(output, member, request)
-            raise Problem("kubeadm-joins", code=REFUSED, name=request.name).suggest("balsadm status")
+            raise Problem("kubeadm-joins", code=REFUSED, name=request.name).suggest(balsadm("status"))
     model = min(filter(can_be_model, members), key=_novelty, default=None)
     if model is None:
         problems = [member.problem for member in members if member.problem]
@@ -222,13 +223,13 @@ class AddMember(MembershipChange[AddPlan]):
     def listed_as(self, name: str) -> str:
         return f"{self.plan.member_id:x}" if self.plan.member_id else ""
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         plan = self.plan
         if "learner-promote" in self.journal.done:
-            return ["balsadm doctor"]
+            return [balsadm("doctor")]
         if not plan.member_id:
             return super().way_forward()
-        return [f"balsadm member remove {plan.member_id:x}", "balsadm doctor"]
+        return [balsadm("member remove", f"{plan.member_id:x}"), balsadm("doctor")]
 
     def steps(self) -> list[Step]:
         installation = self.plan.installation

@@ -19,8 +19,8 @@ from typing import Any, Final
 
 from balsad.balsadm.base.files import PUBLIC_FILE, make_private_directory, replace_file
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import Advice, balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.config import cluster_file as config
@@ -189,11 +189,11 @@ class CreateCluster(Operation[CreatePlan]):
         cluster.run(cluster.client.close())
         cluster.client = make_client(session.connection, session.loop, session.console)
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         """The command refuses a name that the cluster file has."""
         if "create-record" not in self.journal.done:
             return super().way_forward()
-        return [command_line("balsadm", "-C", self.plan.name, "doctor")]
+        return [of_cluster(balsadm("doctor"), self.plan.name)]
 
     def steps(self) -> list[Step]:
         plan = self.plan

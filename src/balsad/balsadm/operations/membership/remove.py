@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
@@ -63,7 +63,7 @@ def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone
     gate.require_quorum(members, Disruption(name=member.name, member_id=member.member.ID, removes=True))
     if is_gone and member.is_alive:
         problem = Problem("gone-responds", code=REFUSED, name=member.name, endpoint=member.endpoint)
-        raise problem.suggest(command_line("balsadm", "member", "remove", name))
+        raise problem.suggest(balsadm("member remove", name))
     skips_host = is_gone or not member.member.name
     if skips_host and not member.member.clientURLs:
         _refuse_forgotten(session, output, member)
@@ -163,8 +163,8 @@ class RemoveMember(MembershipChange[RemovePlan]):
     def assumptions(self) -> object:
         return self.plan.voters
 
-    def way_forward(self) -> list[str]:
-        return ["balsadm doctor"] if "member-remove" in self.journal.begun else super().way_forward()
+    def way_forward(self) -> list[Advice]:
+        return [balsadm("doctor")] if "member-remove" in self.journal.begun else super().way_forward()
 
     @property
     def _aside(self) -> str:

@@ -11,9 +11,9 @@ import os
 from dataclasses import dataclass, field
 from typing import Final
 
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -107,11 +107,11 @@ def _require_removed(survey: FinalState, old_id: int, new_id: int) -> None:
         raise Problem("goal-member-remains", member=f"{old_id:x}")
 
 
-def reinstall_commands(plan: MemberPlan) -> list[str]:
+def reinstall_commands(plan: MemberPlan) -> list[NextCommand]:
     """Return the commands that reinstall the member with the others' program; none if its kind of host has none."""
     host = plan.host
     if supervisor_of(host).installer() is None:
         return []
     address = hostname_of(plan.peer_urls[0])
-    add = command_line("balsadm", "member", "add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
-    return [command_line("balsadm", "member", "remove", plan.member), add] if plan.was_listed else [add]
+    add = balsadm("member add", plan.member, f"--host={host.ssh or address}", f"--address={address}")
+    return [balsadm("member remove", plan.member), add] if plan.was_listed else [add]

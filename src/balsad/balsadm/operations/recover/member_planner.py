@@ -15,8 +15,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import chain
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
@@ -123,7 +123,7 @@ class MemberPlanner:
         for record in reversed(self._session.recorded):
             for known in record.members:
                 if known.name == name and known.peer_urls:
-                    return problem.suggest(f"{self._output.retry_command} --peer-url={quote(known.peer_urls[0])}")
+                    return problem.suggest(self._output.retry_with(f"--peer-url={known.peer_urls[0]}"))
         return problem
 
     def _id_of_nameless_voter(self, host: MemberHost) -> int | None:
@@ -168,7 +168,7 @@ class MemberPlanner:
         except Problem as problem:
             if problem.id == "program-too-new" and (commands := reinstall_commands(plan)):
                 problem.suggest(commands[0])
-                line = " && ".join(map(self._session.for_this_cluster, commands))
+                line = self._output.advice(chain(*commands))
                 self._output.add_note("member.reinstall", name=plan.member, command=line)
             raise
 

@@ -58,7 +58,7 @@ def _require_addable(name: str, peers: Sequence[MemberStatus]) -> None:
     other = down[0]
     url = other.member.peerURLs[0]
     facts = {"name": name, "url": url, "other": other.name, "other_id": f"{other.member.ID:x}"}
-    facts["command"] = RecoverMember(other.name, url).line
+    facts["command"] = str(RecoverMember(other.name, url).line)
     # Any member that responds may get the request to add it.
     for version in [peer.status.version for peer in peers if peer.status is not None]:
         if not re.match(r"v?\d+\.\d+", version):

@@ -25,6 +25,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.journal import END, Journal
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
@@ -113,7 +114,7 @@ class NewCluster(Operation[ClusterPlan]):
         """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile."""
         return steps_to_repeat(self)
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         return [command_to_start_over(self)]
 
     def steps(self) -> list[Step]:

@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -41,7 +42,7 @@ def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
 
 
 def quorum_refusal(session: ClusterSession) -> Problem:
-    return Problem("has-quorum", code=REFUSED, name=session.connection.label).suggest("balsadm doctor")
+    return Problem("has-quorum", code=REFUSED, name=session.connection.label).suggest(balsadm("doctor"))
 
 
 def find_emptied_members(session: ClusterSession, cluster: ClusterClient, responses: Sequence[Membership]) -> list[str]:
@@ -58,7 +59,7 @@ def find_emptied_members(session: ClusterSession, cluster: ClusterClient, respon
             endpoints.append(response.source)
         elif status.leader:
             facts = {"endpoint": response.source, "found": response.cluster_id, "wanted": session.recorded_id}
-            raise Problem("other-cluster-serves", code=REFUSED, **facts).suggest("balsadm recover reset --dry-run")
+            raise Problem("other-cluster-serves", code=REFUSED, **facts).suggest(balsadm("recover reset", "--dry-run"))
     return endpoints
 
 

@@ -21,7 +21,6 @@ from typing import Protocol
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -180,8 +179,8 @@ class RebuildPlanner:
         old_cluster = self.found.membership
         if tied_id := self.found.roster.tied_id:
             facts = {"found": old_cluster.cluster_id, "other": tied_id, "known": ", ".join(old_cluster.names)}
-            retry = self.output.retry_command
-            commands = [f"{retry} {command_line(f'--from={name}')} --dry-run" for name in old_cluster.names]
+            retry = self.output.retry_with()
+            commands = [retry.with_arguments(f"--from={name}", "--dry-run") for name in old_cluster.names]
             raise Problem("two-clusters", code=REFUSED, **facts).suggest(*commands)
 
     # ---- from other sources

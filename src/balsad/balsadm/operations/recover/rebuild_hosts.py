@@ -22,8 +22,8 @@ from datetime import date
 from functools import cached_property
 from typing import NamedTuple
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.cluster.session import ClusterSession
@@ -123,7 +123,7 @@ class HostFinder:
             name = _name_of_responder(response, known.members)
             if response.cluster_id == known.cluster_id and name in self.request.action.gone:
                 raise Problem("gone-answers", code=REFUSED, name=name, endpoint=response.source).suggest(
-                    "balsadm doctor"
+                    balsadm("doctor")
                 )
 
     def as_recorded(self, member: KnownMember) -> KnownMember:
@@ -205,9 +205,9 @@ class HostFinder:
         """Return the refusal for hosts that were not reached. It offers --gone, unless only the login has failed."""
         if isinstance(failure, HostUnreachable) and not failure.may_be_lost:
             return failure.as_refusal()
-        name_list, retry = ",".join(names), self.output.retry_command
+        name_list, retry = ",".join(names), self.output.retry_with()
         problem = HostSilent("host-silent", code=REFUSED, **failure.facts | {"member": name_list})
-        return problem.suggest(retry, f"{retry} {command_line(f'--gone={name_list}')}")
+        return problem.suggest(retry, retry.with_arguments(f"--gone={name_list}"))
 
 
 def _name_of_responder(response: Membership, members: Sequence[KnownMember]) -> str | None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.operations.engine.steps import Outcome
@@ -29,10 +30,10 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
         copy = {"path": journal.path(COPY)}
         findings.append(Finding(id="v2-left", severity="info", about=plan.survivor, remedy="", facts=copy))
     if plan.was_corrupt:
-        findings.append(Finding(id="source-was-corrupt", remedy="balsadm diff --from backup:latest"))
+        findings.append(Finding(id="source-was-corrupt", remedy=balsadm("diff", "--from", "backup:latest")))
     is_full = not cluster.settled(cluster.accepts_writes)
     if is_full:
-        findings.append(Finding(id="restored-over-quota", severity="error", remedy="balsadm recover space"))
+        findings.append(Finding(id="restored-over-quota", severity="error", remedy=balsadm("recover space")))
     misconfigured = plan.relocation.misconfigured(plan.joining_hosts)
     findings += misconfigured
     aside = [HostWork(host, plan.stamp).old_data_dir for host in plan.hosts]

@@ -19,7 +19,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.base.journal import OutdatedError
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE, Operation, StepState
@@ -70,7 +70,7 @@ def _require_unused(
         raise OutdatedError("copy-outdated", members=", ".join(log.name for log in newer))
 
 
-def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
+def command_to_start_over(operation: Operation[ClusterPlan]) -> NextCommand:
     """Return the command for an abandoned rebuild. It names the source if data has been replaced.
 
     By then, the source's host may already have the new data, with a new cluster ID. Without --from, the next rebuild
@@ -80,5 +80,5 @@ def command_to_start_over(operation: Operation[ClusterPlan]) -> str:
     chooses_source = plan.is_from_survivor and not plan.is_survivor_named  # the command had no --from
     if chooses_source and RebuildStep.PLACE in journal.begun and COMMAND_LINE in journal.facts:
         source = journal.facts.get(_NEWEST, plan.survivor)
-        return f"{operation.command_line} {command_line(f'--from={source}')}"
+        return operation.command_line.with_arguments(f"--from={source}")
     return operation.command_line

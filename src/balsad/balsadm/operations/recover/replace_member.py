@@ -25,6 +25,7 @@ from enum import StrEnum
 from typing import Final
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -109,11 +110,11 @@ class ReplaceMember(Operation[MemberPlan]):
             return f"{self.plan.new_id:x}"
         return name if self.plan.was_listed else ""
 
-    def way_forward(self) -> list[str]:
+    def way_forward(self) -> list[Advice]:
         """Return the same repair with the peer URL, because the member may be unlisted or nameless by now."""
         plan = self.plan
         again = RecoverMember(plan.member, plan.peer_urls[0]).line
-        return [again, "balsadm doctor"]
+        return [again, balsadm("doctor")]
 
     @property
     def _archive(self) -> str:

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, former_addresses, newest
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.inspection import find_any_data
@@ -37,7 +36,7 @@ def refuse_newer_elsewhere(
     for member, found in zip(former_members, on_all(former_members, _find_data), strict=True):
         if isinstance(found, HostUnreachable) and not found.may_be_lost:
             refusal = found.as_refusal()
-            with_source = f"{output.retry_command} {command_line(f'--from={chosen.name}')}"
+            with_source = output.retry_with(f"--from={chosen.name}")
             raise refusal.suggest(*refusal.next_commands, with_source)
         if isinstance(found, Problem):
             _warn_unread(output, member.name, member.peer_urls[0], output.text.reason(found.id, found.facts))

@@ -21,6 +21,7 @@ from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.configuration.settings import OPTIONS, BackupSettings
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.base.journal import FILE, Journal
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.unknown import Unknown
@@ -85,7 +86,7 @@ def start_timeline(
             record_restore(settings.archive(patient=False), _identity(session, cluster_id), origin, revision, now_ms)
         except Problem as problem:
             reason = output.text.reason(problem.id, problem.facts)
-            output.find("restore-not-recorded", remedy="balsadm backup run", reason=reason)
+            output.find("restore-not-recorded", remedy=balsadm("backup run"), reason=reason)
 
 
 def _targets(session: ClusterSession, origin: RestoreOrigin) -> Iterator[BackupSettings]:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -113,7 +114,7 @@ def _require_quota_fits(member: Installation, members: Sequence[MemberStatus], s
     if quota <= sizes.get(member.name, 0):
         facts = {"member": member.name, "size": humanize_bytes(sizes[member.name]), "quota": humanize_bytes(quota)}
         command = quota_command(max(member.host.quota_bytes // 2, *sizes.values()))  # never less than it has now
-        raise Problem("quota-below-size", code=REFUSED, **facts).suggest(command, "balsadm recover space")
+        raise Problem("quota-below-size", code=REFUSED, **facts).suggest(command, balsadm("recover space"))
 
 
 def _is_revived(member: Installation, members: Sequence[MemberStatus], settings: Changes, *, is_named: bool) -> bool:

@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 from urllib.parse import quote as quote_url
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
+    Advice,
     ReleaseChange,
-    SettingChange,
+    balsadm,
+    chain,
+    restart_with,
 )
 from balsad.balsadm.base.problem import Problem, reason
-from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import membership_of
 from balsad.balsadm.cluster.session import ClusterSession
@@ -81,7 +83,7 @@ class UpgradeCheck:
             check_ready(self.cluster)
         except Problem as problem:
             if not zombies:
-                yield Finding(id=problem.id, severity="error", remedy="balsadm doctor", facts=problem.facts)
+                yield Finding(id=problem.id, severity="error", remedy=balsadm("doctor"), facts=problem.facts)
 
     def _version_path(self) -> Iterator[Finding]:
         wanted, lowest = self.target.series, lowest_series(self.members)
@@ -91,11 +93,11 @@ class UpgradeCheck:
         elif between := intermediate_series(lowest, highest, wanted):
             start, following = lowest if between < wanted else highest, series_name(between)
             facts = {"found": series_name(start), "wanted": series_name(wanted), "following": following}
-            yield _error("upgrade-skips", "", f"balsadm upgrade --check --to {following}", **facts)
+            yield _error("upgrade-skips", "", balsadm("upgrade", "--check", "--to", following), **facts)
         elif wanted > lowest and (minimum := _MINIMUM_BEFORE.get(wanted)):
             for member in self.members:
                 if member.version and numbers(member.version) < numbers(minimum):
-                    remedy: str = ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz")
+                    remedy: Advice = ReleaseChange.of("upgrade", "--to", f"etcd-v{minimum}-linux-amd64.tar.gz")
                     yield _error("upgrade-patch-first", member.name, remedy, found=member.version, minimum=minimum)
         pending = downgrade_target([member.status for member in self.members if member.status is not None])
         if pending and wanted != pending:
@@ -122,7 +124,7 @@ class UpgradeCheck:
                     id="upgrade-old-peer",
                     about=member.name,
                     severity="warning" if is_upgrade else "error",
-                    remedy=ReleaseChange(f"balsadm upgrade --to etcd-v{minimum}-linux-amd64.tar.gz"),
+                    remedy=ReleaseChange.of("upgrade", "--to", f"etcd-v{minimum}-linux-amd64.tar.gz"),
                     facts={"found": member.version, "minimum": minimum},
                 )
 
@@ -189,13 +191,13 @@ class UpgradeCheck:
         related = [other for other in unsupported if other.replacement.keys() & setting.replacement.keys()]
         changes = changes_for([setting] if setting.loses_function else related or [setting])
         words = [f"--unset={name}" if value is None else f"--set={name}={value}" for name, value in changes.items()]
-        remedy = f"balsadm restart {quote(member.name)} {shlex.join(words)}"
+        remedy = balsadm("restart", member.name, *words)
         if values := {name: value for name, value in changes.items() if value is not None}:
-            remedy = SettingChange(remedy).setting(values)
+            remedy = replace(restart_with(values), arguments=remedy.arguments)
         if setting.loses_function:
             return _error("upgrade-feature-removed", member.name, remedy, **facts)
         if find_unsupported(setting.replacement, member.release):  # the running release would reject the new name
-            remedy = ReleaseChange("balsadm upgrade --to PATH")
+            remedy = ReleaseChange.of("upgrade", "--to", "PATH")
         return _error("upgrade-setting-removed", member.name, remedy, **facts, replacement=dict(setting.replacement))
 
     def _stored_members(self, member: SurveyedMember) -> Iterator[Finding]:
@@ -210,14 +212,14 @@ class UpgradeCheck:
                 yield _error("upgrade-auth", "", self.session.etcdctl("auth", "disable"))
             return
         live = membership_of(self.cluster.probe(), "upgrade").members
-        replace_data = f"balsadm recover member {quote(member.name)}"
+        replace_data = balsadm("recover member", member.name)
         for zombie in stored.zombies(live):
             is_cleaned = _CLEANS_ZOMBIES <= numbers(member.version) < (3, 6)
             yield Finding(
                 id="upgrade-zombie",
                 about=member.name,
                 severity="error",
-                remedy=f"balsadm restart {quote(member.name)}" if is_cleaned else replace_data,
+                remedy=balsadm("restart", member.name) if is_cleaned else replace_data,
                 otherwise=replace_data if is_cleaned else "",
                 facts={"name": zombie.name or "-", "member_id": zombie.id},
             )
@@ -234,7 +236,7 @@ class UpgradeCheck:
                 self.access.open_confirmed([host])
             content = read_v2_content(host, self.scratch)
         except FilesInUse:
-            again = command_line("balsadm", "upgrade", "--check", f"--to={self.target.version}", "--yes")
+            again = balsadm("upgrade", "--check", f"--to={self.target.version}", "--yes")
             yield _error("upgrade-unchecked", member.name, again, state="in-use")
             return
         except (Problem, OSError) as error:
@@ -242,17 +244,20 @@ class UpgradeCheck:
             return
         if content.in_snapshot or content.in_log:
             count = None if member.settings is None else member.settings.values.get("snapshot-count")
-            reset = "--unset snapshot-count" if count is None else f"--set snapshot-count={quote(count)}"
+            reset = ("--unset", "snapshot-count") if count is None else ("--set", f"snapshot-count={count}")
             state = "snapshot" if content.in_snapshot else "wal"
-            commands = ["balsadm restart --set snapshot-count=1", f"balsadm restart {reset}"]
+            snapshot = restart_with({"snapshot-count": 1})
+            commands: list[Advice] = [snapshot]
             facts = {"state": state}
             if names := [*content.keys, *content.accounts]:
                 paths = [*(f"keys{key}" for key in content.keys), *(f"auth{name}" for name in content.accounts)]
-                commands[0] += " --unset enable-v2"
-                commands[:0] = ["balsadm restart --set enable-v2=true", self._v2_deletion(paths[:_V2_KEYS_MAX])]
+                commands = [
+                    restart_with({"enable-v2": "true"}),
+                    self._v2_deletion(paths[:_V2_KEYS_MAX]),
+                    snapshot.with_arguments("--unset", "enable-v2"),
+                ]
                 facts |= {"variant": "keys", "keys": ", ".join(names[:_V2_KEYS_MAX]), "count": str(len(names))}
-            line = " && ".join(map(self.session.for_this_cluster, commands))
-            remedy = SettingChange(line).setting({"enable-v2": "true"} if names else {"snapshot-count": 1})
+            remedy = chain(*commands, balsadm("restart", *reset))
             yield _error("upgrade-v2-content", member.name, remedy, **facts)
 
     def _v2_deletion(self, paths: Sequence[str]) -> str:
@@ -281,5 +286,5 @@ def _missing_patch(version: str) -> str:
     return minimum if numbers(version) < numbers(minimum) else ""
 
 
-def _error(finding_id: str, about: str, remedy: str, /, **facts: object) -> Finding:
+def _error(finding_id: str, about: str, remedy: Advice, /, **facts: object) -> Finding:
     return Finding(id=finding_id, about=about, severity="error", remedy=remedy, facts=facts)

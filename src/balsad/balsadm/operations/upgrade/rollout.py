@@ -8,6 +8,7 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.journal import END
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.release import series_name, series_of
@@ -47,8 +48,8 @@ class Rollout(RollingOperation[UpgradePlan]):
         changes = tuple(switch.change for switch in plan.switches)
         return Intent(hosts=tuple(switch.change.host for switch in plan.prepared), restarted=changes)
 
-    def way_forward(self) -> list[str]:
-        return list(dict.fromkeys(["balsadm upgrade --rollback", *super().way_forward()]))
+    def way_forward(self) -> list[Advice]:
+        return list(dict.fromkeys([balsadm("upgrade", "--rollback"), *super().way_forward()]))
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -57,7 +58,7 @@ class Rollout(RollingOperation[UpgradePlan]):
         except Problem as problem:
             if self.plan.action != Action.ROLLBACK and self._has_switched():
                 self.runtime.output.add_note("upgrade.may-roll-back")
-                problem.suggest(*problem.next_commands, "balsadm upgrade --rollback", "balsadm doctor")
+                problem.suggest(*problem.next_commands, balsadm("upgrade", "--rollback"), balsadm("doctor"))
             raise
         finally:
             if END in self.journal.done:

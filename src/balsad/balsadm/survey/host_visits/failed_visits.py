@@ -28,7 +28,7 @@ from balsad.balsadm.survey.readings.host import (
     HostEvidence,
 )
 from balsad.balsadm.texts import Texts
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 
 
 def evidence_of_failure(texts: Texts, host: MemberHost, problem: Problem) -> HostEvidence:
@@ -48,7 +48,7 @@ def evidence_of_failure(texts: Texts, host: MemberHost, problem: Problem) -> Hos
         return HostEvidence(access=HostAccess.BLANK, host=host.place)
 
     # Only the table of situations advises balsadm's own commands.
-    shell_commands = [command for command in commands_in(problem.id, problem.facts) if not command.subcommand]
+    shell_commands = [command for command in commands_of(problem) if isinstance(command, str)]
     return HostEvidence(
         access=HostAccess.UNCLEAR,
         host=host.place,

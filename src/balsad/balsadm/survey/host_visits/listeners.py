@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
@@ -79,7 +80,7 @@ def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
     for conflict in port_conflicts(find_installed(host, with_containers=False)):
         if conflict.member.server.data_dir == server.data_dir:
             finding = conflict.finding
-            return Obstacle(id="second-etcd", command=host.command_from_here(finding.remedy), facts=finding.facts)
+            return Obstacle(id="second-etcd", command=host.command_from_here(str(finding.remedy)), facts=finding.facts)
     if message_id != "address-in-use":
         return None
     for address, port in listen_addresses(server):
@@ -112,10 +113,10 @@ def other_peer_url(member: MemberFacts, host: MemberHost, listed_urls: frozenset
         server = installed.server
         is_for_this_cluster = any(url in listed_urls for _, url in installed.initial_peers)
         if is_for_this_cluster and server.peer_urls and listed_urls.isdisjoint(server.peer_urls):
-            remove = command_line("balsadm", "member", "remove", member.id, "--gone")
-            add = command_line("balsadm", "recover", "member", server.name, "--peer-url", server.peer_urls[0])
+            remove = balsadm("member remove", member.id, "--gone")
+            add = balsadm("recover member", server.name, "--peer-url", server.peer_urls[0])
             facts = {"listed": member.peer_urls[0], "name": server.name, "url": server.peer_urls[0]}
-            return Obstacle(id="other-peer-url", command=f"{remove} && {add}", facts=facts)
+            return Obstacle(id="other-peer-url", command=chain(remove, add), facts=facts)
     return None
 
 

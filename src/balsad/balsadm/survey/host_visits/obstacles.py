@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.finding import without_advice
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -34,7 +35,7 @@ from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import Obstacle
 from balsad.balsadm.texts import Texts
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 
 # The free space below which a disk counts as full.
 START_BYTES: Final = 1 << 20
@@ -116,17 +117,17 @@ def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
     except HostUnreachable:
         raise
     except Problem as problem:
-        commands = commands_in(problem.id, problem.facts)
+        commands = commands_of(problem)
         command = commands[0] if commands else supervisor.log_command()
         reason = texts(f"problem.{problem.id}", **problem.facts)
         return setting_obstacle(reason, command)
     return None
 
 
-def setting_obstacle(refusal: str, command: str) -> Obstacle:
+def setting_obstacle(refusal: str, command: Advice) -> Obstacle:
     """Turn the text of a refusal into an obstacle, whose command is printed separately."""
     return Obstacle(
-        id="setting", command=command, facts={"reason": without_advice(refusal.removesuffix(command).rstrip())}
+        id="setting", command=command, facts={"reason": without_advice(refusal.removesuffix(str(command)).rstrip())}
     )
 
 

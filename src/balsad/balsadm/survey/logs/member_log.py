@@ -13,6 +13,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_log
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -74,7 +75,7 @@ class MemberDiagnosis:
 
 
 def describe_diagnoses(
-    diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool, known: Collection[str] = ()
+    diagnoses: Sequence[MemberDiagnosis], *, has_way_out: bool, known: Collection[Advice] = ()
 ) -> list[Item]:
     """Explain each cause once, with the log of the first member that has it. The other members are evidence.
 

@@ -11,6 +11,8 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.next_command import Advice
+
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.hosts.wrong_keys import WrongKeys
@@ -59,7 +61,7 @@ class Obstacle:
     """An observed cause outside a member's data. `id` and `facts` select and fill the text `evidence.ID`."""
 
     id: str
-    command: str
+    command: Advice
     """What removes it or, if only the operator can decide that, what shows it."""
     facts: Mapping[str, object] = field(default_factory=dict)
 

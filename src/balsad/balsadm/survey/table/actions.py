@@ -12,7 +12,6 @@ from balsad.balsadm.base.next_command import (
     ReplicaChange,
 )
 from balsad.balsadm.base.plain import of_plain
-from balsad.balsadm.base.shell import command_line
 
 
 def option(name: str, *values: str) -> tuple[str, ...]:
@@ -55,9 +54,9 @@ class Operate:
         return {}
 
     @property
-    def arguments(self) -> tuple[str, ...]:
-        """The words after `balsadm`."""
-        words = [*self.command.split(), *self.operands]
+    def line(self) -> NextCommand:
+        """The command that requests it."""
+        words = list(self.operands)
         for name, value in self.options.items():
             if isinstance(value, tuple):
                 words += option(name, *value)
@@ -65,11 +64,7 @@ class Operate:
                 words += option(name, value)
             elif value:
                 words.append(f"--{name}")
-        return tuple(words)
-
-    @property
-    def line(self) -> str:
-        return self.line_type(command_line("balsadm", *self.arguments))
+        return self.line_type.of(self.command, *words)
 
     def as_result(self) -> dict[str, object]:
         """Return its form in JSON output."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.table.actions import (
     Rebuild,
@@ -75,7 +76,7 @@ def _from_survivors(case: Case) -> RecoverQuorum:
     return RecoverQuorum(case.answers.source, names_of(case.lost))
 
 
-def _second_choice(case: Case, copies: list[DataCopy]) -> str:
+def _second_choice(case: Case, copies: list[DataCopy]) -> NextCommand:
     """Return the alternative command. It uses the survivors if there are any, or else the best copy of another kind."""
     if case.having(*INTACT):
         return _from_survivors(case).line

@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm, chain
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import MemberFacts
@@ -61,7 +62,7 @@ def skipping_members(case: Case) -> Iterator[Situation]:
 
 def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
     """Yield one situation for each kind of obstacle, with the commands for all its hosts. `only` selects one kind."""
-    commands_by_kind: dict[str, dict[str, str]] = {}
+    commands_by_kind: dict[str, dict[str, Advice]] = {}
     for member in case.having(Condition.BLOCKED):
         obstacle = member.host.obstacle
         assert obstacle is not None  # that is what BLOCKED means
@@ -71,10 +72,10 @@ def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
         yield Situation(SituationId.BLOCKED, tuple(by_member), on_each_host(by_member.values()), otherwise=RECOVER)
 
 
-def on_each_host(commands: Iterable[str]) -> str:
+def on_each_host(commands: Iterable[Advice]) -> Advice:
     """Join commands into one line that begins with the command for this machine."""
     distinct = dict.fromkeys(command for command in commands if command)
-    return "; ".join(sorted(distinct, key=lambda line: line.startswith(("ssh ", "sudo ssh "))))
+    return chain(*sorted(distinct, key=lambda line: str(line).startswith(("ssh ", "sudo ssh "))), separator="; ")
 
 
 # ---- certificates
@@ -138,7 +139,7 @@ def after_failed_start(situation: Situation, *, has_quorum: bool) -> Situation:
     return situation
 
 
-def data_repair_command(case: Case, member: MemberFacts) -> str:
+def data_repair_command(case: Case, member: MemberFacts) -> NextCommand:
     """Return the fallback for a member whose data may be damaged, although nothing has shown that."""
     if case.facts.has_quorum:
         return RecoverMember(member.name).line
@@ -161,7 +162,7 @@ def running_members(case: Case) -> Iterator[Situation]:
 def _running_but_failing(case: Case, member: MemberFacts, condition: Condition) -> Situation:
     names = (member.name,)
     if condition is Condition.LAGGING:
-        return Situation(SituationId.LAGGING, names, "balsadm top --once")
+        return Situation(SituationId.LAGGING, names, balsadm("top", "--once"))
     if condition is Condition.NOT_LISTENING:
         command = member.host.log_command or _test_first_url(member.client_urls or member.peer_urls)
         return Situation(SituationId.NOT_LISTENING, names, command)
@@ -169,7 +170,7 @@ def _running_but_failing(case: Case, member: MemberFacts, condition: Condition) 
         command = case.facts.etcdctl("endpoint", "status", endpoints=member.client_urls[:1])
         return Situation(SituationId.ACCESS_DENIED, names, command)
     if condition is Condition.REJECTING or member.host.logs_rejection:
-        return Situation(SituationId.REJECTED, names, "balsadm certs")
+        return Situation(SituationId.REJECTED, names, balsadm("certs"))
     return Situation(SituationId.PARTITIONED, names, _test_first_url(member.peer_urls or member.client_urls))
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from balsad.balsadm.base.next_command import chain
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
@@ -24,7 +25,7 @@ def cloned_members(case: Case) -> Iterator[Situation]:
             continue
         if commands := _commands_against_clone(clone, original, case.facts.leader):
             facts = {"original": original.id}
-            yield Situation(SituationId.CLONE, (clone.name,), " && ".join(commands), otherwise=RECOVER, facts=facts)
+            yield Situation(SituationId.CLONE, (clone.name,), chain(*commands), otherwise=RECOVER, facts=facts)
 
 
 def _commands_against_clone(clone: MemberFacts, original: MemberFacts, leader: MemberFacts | None) -> list[str]:

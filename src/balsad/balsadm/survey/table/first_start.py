@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import Bootstrap
 from balsad.balsadm.survey.table.best_source import ask_for_file
@@ -64,7 +65,7 @@ def _missing_contact(members: Sequence[MemberFacts]) -> Situation:
     if stopped := [member for member in members if not member.host.is_running]:
         return _situation("unstarted", stopped, _start(stopped))
     if any(member.host.logs_rejection or member.host.has_bad_certificate for member in members):
-        return _situation("rejected", members, "balsadm certs")
+        return _situation("rejected", members, balsadm("certs"))
     return _situation("apart", members, url_test_command(members[-1].peer_urls[0]))
 
 
@@ -78,8 +79,8 @@ def _places(members: Sequence[MemberFacts], name: str) -> str:
 
 
 def _start(members: Sequence[MemberFacts]) -> str:
-    return on_each_host(_settings(member).start_command for member in members)
+    return str(on_each_host(_settings(member).start_command for member in members))
 
 
-def _situation(cause: str, members: Sequence[MemberFacts], command: str, **facts: object) -> Situation:
+def _situation(cause: str, members: Sequence[MemberFacts], command: Advice, **facts: object) -> Situation:
     return Situation(SituationId.UNFORMED, names_of(members), command, facts={"variant": cause, **facts})

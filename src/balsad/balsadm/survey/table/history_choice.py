@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
@@ -94,7 +94,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
         if theirs.comparison and (objects := find_lost_objects(theirs.comparison.theirs)):
             choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=keep_ours, otherwise=go_back)
             return replace(choice, objects=objects).with_facts(variant="objects")
-        merge = command_line("balsadm", "restore", theirs.name, "--merge")
+        merge = balsadm("restore", theirs.name, "--merge")
         choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=merge, otherwise=keep_ours, way_back=go_back)
         return choice.with_facts(variant="merge")
 
@@ -112,12 +112,12 @@ def _can_wait_for_start(case: Case, others: Sequence[DataCopy]) -> bool:
     return not any(copy.is_server for copy in others)
 
 
-def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> str:
+def _command_to_read(facts: Facts, copy: DataCopy, *, needs_login: bool) -> NextCommand:
     """Return the command that tries a failed comparison again."""
     if needs_login:
         return recover_with("--user", "root")
     if facts.has_quorum:
-        return command_line("balsadm", "diff", "--from", copy.name)
+        return balsadm("diff", "--from", copy.name)
     return recover_with("--from", copy.name, "--dry-run")  # `diff` needs a serving cluster
 
 
@@ -139,7 +139,7 @@ def _plain_choice(ours: DataCopy, others: Sequence[DataCopy], *, is_ours_first: 
     servers = tuple(copy.name for copy in others if copy.is_server)
     otherwise = recover_with("--from", second.name)
     if servers or is_ours_first:  # the second choice replaces a server's data
-        otherwise += " --dry-run"
+        otherwise = otherwise.with_arguments("--dry-run")
     return Situation(
         SituationId.TWO_HISTORIES if servers else SituationId.WRITES_ELSEWHERE,
         members=servers if theirs.is_server else (theirs.name, *servers),

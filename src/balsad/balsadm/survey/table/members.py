@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.table.actions import (
@@ -115,7 +115,7 @@ def deleted_files(case: Case) -> Iterator[Situation]:
             yield repaired_by(RecoverSpace(keep="all"), SituationId.FILES_DELETED, member.name, **facts)
         elif case.facts.voters == [member]:  # no other member can supply its data
             save = case.facts.etcdctl("snapshot", "save", _RESCUE_FILE)
-            command = f"{save} && {RestoreCopy(_RESCUE_FILE).line}"
+            command = chain(save, RestoreCopy(_RESCUE_FILE).line)
             yield Situation(SituationId.ONLY_LOG_DELETED, (member.name,), command, facts=facts)
         else:
             yield repaired_by(RecoverMember(member.name), SituationId.FILES_DELETED, member.name, **facts)
@@ -172,7 +172,7 @@ def restarting(case: Case) -> Iterator[Situation]:
         facts = {"variant": restarts.cause, "count": restarts.count, "line": restarts.log_line}
         first = by_cause.get(restarts.cause, Situation(SituationId.RESTARTING, (), restarts.log_command, facts=facts))
         names = (*first.members, member.name)
-        restart = command_line("balsadm", "restart", *names)
+        restart = balsadm("restart", *names)
         by_cause[restarts.cause] = replace(first, members=names, otherwise=restart)
     yield from by_cause.values()
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table import blockers, unexamined
 from balsad.balsadm.survey.table.actions import (
@@ -56,7 +57,7 @@ def open_operation(case: Case) -> Iterator[Situation]:
     lost = [member for member in case.lost if member.host.access is not HostAccess.NOT_VISITED]
 
     if repair.is_running:
-        yield Situation(SituationId.OPERATION_RUNNING, command="balsadm status --watch")
+        yield Situation(SituationId.OPERATION_RUNNING, command=balsadm("status", "--watch"))
     elif case.answers.gone:  # it cannot finish without those hosts
         yield repaired_by(Abandon(), SituationId.INTERRUPTED)
     elif facts.refused_access is not None:

@@ -7,12 +7,12 @@ from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
-from balsad.balsadm.base.shell import command_line
+from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
 from balsad.balsadm.history.lost_objects import LostObjects
 from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.table.actions import Operate, RecoveryAction
 
-RECOVER: Final = "balsadm recover"
+RECOVER: Final = balsadm("recover")
 
 
 class SituationId(StrEnum):
@@ -102,9 +102,9 @@ class Situation:
     id: SituationId
     members: tuple[str, ...] = ()
     """The names of the members or copies that it is about."""
-    command: str = ""
+    command: Advice = ""
     """The first advice."""
-    otherwise: str = ""
+    otherwise: Advice = ""
     """The command for another answer, or if `command` does not help. The text says which."""
     action: RecoveryAction | None = None
     """What `recover` runs. None while `question` is open, and if only the operator can act."""
@@ -114,7 +114,7 @@ class Situation:
     copies: tuple[DataCopy, ...] = ()
     """The copies between which there is a choice, the advised one first."""
     facts: Mapping[str, object] = field(default_factory=dict)
-    way_back: str = ""
+    way_back: Advice = ""
     """If `command` merges a copy: the command that replaces the cluster's data with it instead."""
     objects: LostObjects | None = None
     """The Kubernetes objects that the copy `members[0]` can bring back."""
@@ -139,6 +139,6 @@ def offered(action: Operate, situation_id: SituationId, *members: str) -> Situat
     return Situation(situation_id, members, action.line, question=Question.AGREE, offer=action)
 
 
-def recover_with(*arguments: str) -> str:
+def recover_with(*arguments: str) -> NextCommand:
     """Return the command that answers a question."""
-    return command_line("balsadm", "recover", *arguments)
+    return balsadm("recover", *arguments)

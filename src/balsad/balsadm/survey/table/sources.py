@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import replace
 
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import (
     RecoverQuorum,
@@ -105,14 +106,14 @@ def unreadable_sources(case: Case) -> Iterator[Situation]:
     if case.answers.source:
         return  # the operator has chosen with `--from`
     if (unknown := case.facts.unknown_backups) is not None:
-        yield _ask_to_read(case, "balsadm backup list").with_facts(variant="backups", reason=unknown.reason)
+        yield _ask_to_read(case, balsadm("backup list")).with_facts(variant="backups", reason=unknown.reason)
     for member in case.having(Condition.STOPPED):
         if (unknown := member.host.unread_files) is not None:
             situation = replace(_ask_to_read(case, RECOVER), members=(member.name,))
             yield situation.with_facts(variant="files", reason=unknown.reason)
 
 
-def _ask_to_read(case: Case, command: str) -> Situation:
+def _ask_to_read(case: Case, command: Advice) -> Situation:
     """Advise `command`, or else to continue with the best copy that could be read."""
     copies = ranked_sources(case)
     fallback = copies[0].name if copies and copies[0].is_trusted else "FILE"

@@ -36,7 +36,7 @@ def test_a_pod_whose_member_was_removed_is_reported(statefulset):
 
     (finding,) = diagnose(facts, STATUS_CHECKS)
 
-    assert (finding.id, finding.remedy) == ("pod-not-member", "balsadm recover member etcd-0")
+    assert (finding.id, str(finding.remedy)) == ("pod-not-member", "balsadm recover member etcd-0")
 
 
 @pytest.mark.parametrize("url", ["http://etcd-0.etcd:2380", "http://127.0.0.1:2380"])
@@ -55,7 +55,7 @@ def test_a_scale_down_explains_the_outage(statefulset):
 
     (finding,) = diagnose(Facts(now=0, state=ClusterState.UNKNOWN, members=members, replica_findings=findings))
 
-    assert finding.remedy == "kubectl --context=test -n apps scale statefulset etcd --replicas=3"
+    assert str(finding.remedy) == "kubectl --context=test -n apps scale statefulset etcd --replicas=3"
     assert {symptom.id for symptom in finding.symptoms} == {"no-leader", "member-down"}
 
 
@@ -66,7 +66,7 @@ def test_a_replica_that_its_hook_has_removed_is_scaled_up_too(statefulset, monke
 
     (finding,) = replica_findings(statefulset, MEMBERS[:2])
 
-    assert finding.remedy.endswith(f"--replicas={count}")
+    assert str(finding.remedy).endswith(f"--replicas={count}")
 
 
 def test_pods_are_not_advised_to_add_a_member():

@@ -15,6 +15,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.history.verifier import compact_source
@@ -24,7 +25,7 @@ from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal
 from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
 from balsad.balsadm.operations.recover.survivors import Survivor, apply_whole_log, choose_survivor, survey
 from balsad.balsadm.survey.member_files.positions import read_copy
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
 from balsad.server.mvcc import Store
@@ -209,11 +210,14 @@ def test_without_a_readable_log_the_choice_of_a_repair_is_left_to_recover() -> N
         choose_survivor([BROKEN])
 
     assert not caught.value.next_commands
-    assert list(commands_in(f"problem.{caught.value.id}", caught.value.facts)) == ["balsadm recover"]
+    assert list(map(str, commands_of(caught.value))) == ["balsadm recover"]
 
 
 def test_a_former_host_that_cannot_be_read_is_not_taken_to_be_empty(monkeypatch: pytest.MonkeyPatch) -> None:
-    failure, output = HostUnreachable("old", "m1", "no login"), Mock(retry_command="balsadm recover quorum")
+    failure, output = (
+        HostUnreachable("old", "m1", "no login"),
+        Mock(retry_with=NextCommand("recover quorum").with_arguments),
+    )
     monkeypatch.setattr("balsad.balsadm.operations.recover.search.find_any_data", Mock(side_effect=failure))
     chosen = Survivor(name="m1", cluster_id=1)
     known = [
@@ -227,4 +231,4 @@ def test_a_former_host_that_cannot_be_read_is_not_taken_to_be_empty(monkeypatch:
     failure.refused(Refusal("ssh old true"))
     with pytest.raises(Problem, match="login-refused") as caught:
         refuse_newer_elsewhere(output, chosen, [], known)
-    assert caught.value.next_commands == ("ssh old true", "balsadm recover quorum --from=m1")
+    assert tuple(map(str, caught.value.next_commands)) == ("ssh old true", "balsadm recover quorum --from=m1")

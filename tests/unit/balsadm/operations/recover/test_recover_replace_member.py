@@ -19,7 +19,7 @@ from balsad.balsadm.operations.recover.member_selection import find_member
 from balsad.balsadm.survey.member_search.member_hosts import refuse_host_of_another
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import RecoverMember
-from balsad.balsadm.texts.commands import commands_in
+from balsad.balsadm.texts.commands import commands_of
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.balsadm.surveys import RUNS, THREE, hashes, with_last
 
@@ -102,7 +102,7 @@ def test_the_member_that_holds_back_an_upgrade_is_neither_replaced_nor_removed()
 
 
 def test_a_name_stays_one_argument_of_the_next_command() -> None:
-    (command,) = commands_in("problem.restart-without-data", {"member": "a `balsadm b`; c"})
+    (command,) = map(str, commands_of(Problem("restart-without-data", member="a `balsadm b`; c")))
 
     assert shlex.split(command) == ["balsadm", "recover", "member", "a `balsadm b`; c"]
 
@@ -120,4 +120,4 @@ def test_a_member_that_runs_with_wrong_keys_from_the_leader_is_not_replaced_agai
     marked = replace(RUNS, wrong_keys=WrongKeys(is_from_leader=True))
     facts = with_last(replace(THREE, hashes=hashes(7, 7, 8)), host=marked)
 
-    assert situations(facts)[0].command == "balsadm recover reset --from m1"
+    assert str(situations(facts)[0].command) == "balsadm recover reset --from m1"

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.transport.pods.member_pod import MemberPod
 from balsad.balsadm.kubectl.statefulset import StatefulSet
@@ -36,7 +37,7 @@ def with_all_replicas(statefulset: StatefulSet, known: Membership) -> Membership
 def replica_findings(statefulset: StatefulSet, members: Sequence[KnownMember]) -> Iterator[Finding]:
     statefulset.read()
     for name in _unlisted(statefulset, members):
-        yield Finding(id="pod-not-member", about=name, severity="error", remedy=f"balsadm recover member {name}")
+        yield Finding(id="pod-not-member", about=name, severity="error", remedy=balsadm("recover member", name))
     if missing := sorted(_pods_of(statefulset, members) - {_NO_POD, *statefulset.pod_names}):
         first = statefulset.resource["spec"].get("ordinals", {}).get("start", 0)
         count = max(int(name.rpartition("-")[2]) for name in missing) - first + 1

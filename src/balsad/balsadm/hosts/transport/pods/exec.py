@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from typing import Final
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.hosts.model.host import POD_PREFIX
@@ -76,4 +77,4 @@ def locate_pod(ssh: str) -> tuple[StatefulSet, str]:
 
 def not_a_member(ssh: str) -> Problem:
     """`status` prints the command that scales the StatefulSet. Removing the member would need a quorum."""
-    return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2]).suggest("balsadm status")
+    return Problem("not-a-pod", code=REFUSED, name=ssh.partition("/")[2]).suggest(balsadm("status"))
