@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -29,9 +28,3 @@ class Finding:
     def key(self) -> tuple[str, str]:
         """Its identity, which does not change while the problem lasts."""
         return self.id, self.about
-
-
-def without_advice(text: str) -> str:
-    """The text of a finding without a last sentence that introduces its remedy; for listing it as a symptom."""
-    match = re.fullmatch(r"(.*(?:\.(?= )|。)).*[:：]", text, re.DOTALL)
-    return match[1] if match else text

@@ -15,13 +15,14 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.doctor.gather import with_unread
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
+from balsad.balsadm.texts.message import statement_of
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.catalog.archive import Backup
@@ -147,7 +148,7 @@ def _with_second_target(sources: Sources, facts: Facts, settings: BackupSettings
         if (failure := copy_failure(health, facts.now)) is None:
             return facts
         cause = failure.id
-        reason = without_advice(text.finding(failure.id, failure.about, failure.facts))
+        reason = statement_of(text.finding(failure.id, failure.about, failure.facts))
         action = ("backup verify", "--all") if cause == "backup-damaged" else ("backup run",)
         remedy = balsadm(*action).with_arguments("--target", url)
 

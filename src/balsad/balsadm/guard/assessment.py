@@ -7,7 +7,6 @@ from contextlib import closing
 from typing import Any, Final
 
 from balsad.balsadm.backup.protection.health import stored_revision
-from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -28,6 +27,7 @@ from balsad.balsadm.operations.engine.same_keys import check_same_keys
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.balsadm.texts.message import statement_of
 from balsad.errors import RequestError
 
 REPAIR_FLAGS: Final = tuple(name for name in CONNECTION if name not in ("target", "target-option", "identity"))
@@ -155,7 +155,7 @@ def _objection_of_recover(context: Context, name: str) -> str:
 def _without_commands(context: Context, output: Mapping[str, Any]) -> str:
     """The errors of `recover`. Its last finding repeats the way out, and the alert has a command of its own."""
     errors = (item for item in output["findings"] if item["severity"] == "error" and item["id"] != "needs-operator")
-    return " ".join(without_advice(finding_text(context, finding)) for finding in errors) or "-"
+    return " ".join(statement_of(finding_text(context, finding)) for finding in errors) or "-"
 
 
 def _keys_differ(context: Context, name: str) -> str:

@@ -5,20 +5,21 @@ from __future__ import annotations
 import socket
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 
-from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact_all
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.guard.alerts import Notification
+from balsad.balsadm.guard.alerts import Alert, Notification
 from balsad.balsadm.guard.formats import Message, object_of
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, Reason, Result
 from balsad.balsadm.guard.rules import RULES, Decision
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts.message import statement_of
 
 
 class Log:
@@ -52,7 +53,7 @@ def notification_text(context: Context, notification: Notification, *, with_send
         headline = "guard.over"
     elif notification.is_escalation:
         headline = "guard.escalated"
-    text = without_advice(alert.text) if notification.is_resolved else alert.text
+    text = _statement(texts, alert) if notification.is_resolved else alert.text
     lines = [texts(headline, name=context.session.connection.title, text=text)]
     if not notification.is_resolved:
         lines += [alert.remedy, alert.otherwise and texts.otherwise(alert.facts, alert.otherwise)]
@@ -61,6 +62,14 @@ def notification_text(context: Context, notification: Notification, *, with_send
     if not notification.is_resolved:
         lines += alert.details
     return "\n    ".join(filter(None, lines))
+
+
+def _statement(texts: Texts, alert: Alert) -> str:
+    """The text of an alert without its advice. The state file has the text only as a whole, so it is written again."""
+    with suppress(KeyError):  # the guard's own alerts do not keep their facts
+        if (again := texts.finding(alert.id, alert.about, alert.facts)) == alert.text:
+            return statement_of(again)
+    return statement_of(alert.text)
 
 
 def message_of(context: Context, notification: Notification) -> Message:

@@ -40,6 +40,7 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
 from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts.message import join_messages
 from balsad.client.loops import SmallLoop
 from balsad.ctl.console import Console
 
@@ -181,7 +182,7 @@ def _several_clusters(
         listed.append({"member": name, "source": first.source, "endpoints": endpoints, "running": first.is_running})
     for finding in (conflict.finding for conflict in port_conflicts(members)):
         lines += [texts.finding(finding.id, finding.about, finding.facts), f"    {finding.remedy}"]
-    return Problem("several-local-clusters", code=REFUSED, listing="\n".join(lines), clusters=listed)
+    return Problem("several-local-clusters", code=REFUSED, listing=join_messages("\n", lines), clusters=listed)
 
 
 # ---- certificates

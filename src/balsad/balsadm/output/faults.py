@@ -6,9 +6,10 @@ import re
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts.message import statement_of
 
 _LOG_TIME: Final = re.compile(r"^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d\S* ")
 
@@ -41,7 +42,7 @@ def fault_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[str]:
 
     def state(group: Sequence[Finding]) -> str:
         facts = {name: value for name, value in group[0].facts.items() if name not in ("situation", "evidence")}
-        return without_advice(texts.finding(group[0].id, _names(group), facts))
+        return statement_of(texts.finding(group[0].id, _names(group), facts))
 
     def cause(group: Sequence[Finding]) -> str:
         if not (fields := evidence_of(group[0])):
@@ -76,8 +77,8 @@ def advised_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[tup
 
     for group in _grouped(findings, key):
         text = whole(group[0])
-        fault = without_advice(text)
-        yield group, _with_others(texts, fault, group) + text.removeprefix(fault)
+        fault = statement_of(text)
+        yield group, text if len(group) == 1 else _with_others(texts, fault, group) + text.removeprefix(fault)
 
 
 def _grouped(findings: Iterable[Finding], key: Callable[[Finding], Hashable]) -> Iterable[list[Finding]]:

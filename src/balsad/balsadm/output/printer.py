@@ -5,14 +5,13 @@ from __future__ import annotations
 import base64
 import json
 import os
-import re
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Protocol
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     Advice,
     Chain,
@@ -32,7 +31,8 @@ from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.steps import StepProgress
 from balsad.balsadm.output.terminal import Color, paint, printable, printable_json, wants_color
 from balsad.balsadm.texts import Note, Texts
-from balsad.balsadm.texts.commands import commands_of
+from balsad.balsadm.texts.commands import commands_by_field
+from balsad.balsadm.texts.message import statement_of
 from balsad.ctl.console import Console
 
 FORMAT: Final = 1
@@ -260,7 +260,8 @@ class Output:
 
     def note(self, text_id: str, /, **facts: object) -> None:
         """Print a message on standard error, in every format."""
-        self.log("\n".join(self._error_renderer.prose(redact(self.text(text_id, **facts)))))
+        renderer = self._error_renderer
+        self.log("\n".join(renderer.prose(redact(renderer.laid_out(self.text(text_id, **facts))))))
 
     @property
     def is_live(self) -> bool:
@@ -462,11 +463,14 @@ class Output:
     def fail(self, problem: Problem) -> None:
         self.show_failure(())
         self.record_failure(problem)
-        commands = problem.next_commands or commands_of(problem)
+        declared = commands_by_field(problem.id, problem.facts | problem.commands)
+        commands = problem.next_commands or list(declared.values())
         if not self.retry_command:  # only an operation lists its next commands below the message
-            self._fail_inline(problem, commands)
+            self.record_next(commands)
+            typed = {field: self.advice(command) for field, command in (problem.commands | declared).items()}
+            self.note(f"problem.{problem.id}", **problem.facts | typed)
             return
-        named = self._explain(problem)
+        named = self._show_cause(problem, declared)
         if problem.way_out:
             steps = way_out(self.text, problem.way_out, *commands)
         elif commands:
@@ -481,31 +485,20 @@ class Output:
         if steps:
             self._log_part("next", steps)
 
-    def _explain(self, problem: Problem) -> Advice:
+    def _show_cause(self, problem: Problem, declared: Mapping[str, Advice]) -> Advice:
         """Print the message of an operation's problem. Returns the command with which it ends, if any."""
         without_next = f"stopped-by.{problem.id}"  # for a message whose advice would compete with the next steps
         text_id = without_next if without_next in self.text else f"problem.{problem.id}"
-        text = self.text(text_id, **problem.facts)
-        final = next((command for command in commands_of(problem) if text.endswith(str(command))), "")
-        if not final:
+        final = next((field for field in declared if self.text.ends_with(text_id, field)), None)
+        if final is None:
             self.note(text_id, **problem.facts)
             return ""
-        condition = text.removesuffix(str(final)).rstrip()
+        condition = self.text(text_id, **problem.facts | {final: ""})
         if problem.way_out:  # the survey knows better
-            self.note("problem.tool", text=without_advice(condition))
+            self.note("problem.tool", text=statement_of(condition))
         else:
-            self._log_part("failure", [NextStep.of("problem.tool", final, text=condition)])
-        return final
-
-    def _fail_inline(self, problem: Problem, commands: Sequence[Advice]) -> None:
-        """Print the message of a problem, with each next command that it names as it must be typed."""
-        text = self.text(f"problem.{problem.id}", **problem.facts)
-        rendered = dict(zip(map(str, commands), self.record_next(commands), strict=True))
-        if any(command != typed for command, typed in rendered.items()):
-            pattern = "|".join(map(re.escape, sorted(rendered, key=len, reverse=True)))
-            self.note("problem.tool", text=re.sub(pattern, lambda match: rendered[match[0]], text))
-        else:
-            self.note(f"problem.{problem.id}", **problem.facts)
+            self._log_part("failure", [NextStep.of("problem.tool", declared[final], text=condition)])
+        return declared[final]
 
     def suggest(self, commands: Sequence[Advice], text_id: str = "next.first") -> None:
         """Print the commands to run next, with their descriptions. They are alternatives, best first."""

@@ -15,15 +15,12 @@ from balsad.balsadm.output.faults import advised_sentences, fault_sentences
 from balsad.balsadm.output.report import Brief, Detail, Faults, Headline, Indented, Item, NextStep, Steps, Table
 from balsad.balsadm.output.terminal import Color, Colored, paint, printable
 from balsad.balsadm.texts import Note, Texts
+from balsad.balsadm.texts.message import COMMAND_INDENT, terminal_form
 
 _SEVERITY_COLORS: Final = {"error": Color.ERROR, "warning": Color.WARNING}
 _INDENT: Final = "  "
-_COMMAND_INDENT: Final = "    "
 # A reader may copy these parts of a sentence, so no line may end within them.
 _CODE: Final = re.compile(r"`[^`]*`")
-_FINAL_COMMAND: Final = re.compile(
-    r"(?:^|(?<=: )|(?<=：))(?:(?:sudo|balsadm|etcd|systemctl|ssh|kubectl) |ETCDCTL_).*[^.:。：]$"
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +60,7 @@ class Renderer:
                 yield from self._findings([item])
             case Faults():
                 for sentence in fault_sentences(self.texts, item.findings):
-                    yield from self.prose(redact(sentence), indent)
+                    yield from self.prose(redact(self.laid_out(sentence)), indent)
             case Indented():
                 yield from self._render(item.item, indent + _INDENT)
             case Detail() if self.is_verbose:
@@ -71,12 +68,19 @@ class Renderer:
             case Brief() if not self.is_verbose:
                 yield from self._render(item.item, indent)
 
+    def laid_out(self, text: str) -> str:
+        """Where prose is wrapped, a command gets a line of its own. Call it before changing a translated text."""
+        return text if self.cells is None else terminal_form(text)
+
     def prose(self, text: str, prefix: str = "", color: Color | None = None) -> Iterator[str]:
         """Translated text after `prefix`. Further lines are indented as far."""
-        for paragraph in printable(redact_passwords(text)).split("\n"):
+        for paragraph in printable(redact_passwords(self.laid_out(text))).split("\n"):
             words = paragraph.lstrip(" ")
             margin = prefix + " " * (len(paragraph) - len(words))
-            for line in self._wrap(words, len(margin)):
+            lines = [words]
+            if self.cells is not None and not paragraph.startswith(COMMAND_INDENT):
+                lines = wrap(words, self.cells - len(margin), whole=_CODE)
+            for line in lines:
                 yield self._paint(margin + line, color)
                 margin = " " * len(margin)
             prefix = " " * len(prefix)
@@ -95,32 +99,22 @@ class Renderer:
     def _next_step(self, step: NextStep, indent: str) -> Iterator[str]:
         if step.condition is not None:
             text = self.texts(step.condition.text_id, **{**step.condition.facts, "command": ""})
-            yield from self.prose(text.rstrip(), indent)
+            yield from self.prose(self.laid_out(text).rstrip(), indent)
         if step.command:
-            margin = _COMMAND_INDENT if step.number is None else f"{_INDENT}[{step.number}] "
+            margin = COMMAND_INDENT if step.number is None else f"{_INDENT}[{step.number}] "
             yield margin + printable(redact_passwords(str(step.command)))
 
     def _findings(self, findings: Iterable[Finding]) -> Iterator[str]:
         for group, text in advised_sentences(self.texts, findings):
             finding = group[0]
-            yield from self.prose(redact(text), "! ", _SEVERITY_COLORS.get(finding.severity))
+            yield from self.prose(redact(self.laid_out(text)), "! ", _SEVERITY_COLORS.get(finding.severity))
             for remedy in dict.fromkeys(member.remedy for member in group):
                 yield from self._next_step(NextStep(None, remedy), _INDENT)
             if finding.otherwise:
                 otherwise = NextStep.of(self.texts.otherwise_id(finding.facts), redact(str(finding.otherwise)))
                 yield from self._next_step(otherwise, _INDENT)
             for sentence in fault_sentences(self.texts, finding.symptoms):
-                yield from self.prose(redact(sentence), "    - ")
-
-    def _wrap(self, text: str, margin: int) -> list[str]:
-        if self.cells is None:
-            return [text]
-        command = _FINAL_COMMAND.search(text)
-        if command is None:
-            return wrap(text, self.cells - margin, whole=_CODE)
-        if command[0] == text:
-            return [text]
-        return [*wrap(text[: command.start()], self.cells - margin, whole=_CODE), _COMMAND_INDENT + command[0]]
+                yield from self.prose(redact(self.laid_out(sentence)), "    - ")
 
     def _cell(self, cell: str | Note) -> str:
         text = cell.written(self.texts) if isinstance(cell, Note) else cell

@@ -1,7 +1,8 @@
 """The words of balsadm and of the web pages: `Texts("zh")("status.well", name="prod")`.
 
 `en` and `zh` have dicts by id, with named places as `str.format` has them. A test compares ids and places of both.
-`grammar.py` adds plurals and lists. JSON output, ids and log lines are never translated.
+`grammar.py` adds plurals and lists, and `message.py` the marks for advice and commands.
+JSON output, ids and log lines are never translated.
 
 A message that suggests an etcdctl command writes `{etcdctl}` or `{etcdctl_as_root}` for the program. `Texts` fills in
 the endpoints and credentials of the cluster, so that the command does not go to 127.0.0.1:2379.
@@ -15,7 +16,9 @@ from datetime import timedelta
 from typing import Any, Final, Protocol
 
 from balsad.balsadm.base.shell import etcdctl_command
+from balsad.balsadm.texts.commands import NEXT_COMMANDS, commands_by_field
 from balsad.balsadm.texts.grammar import Grammar
+from balsad.balsadm.texts.message import Message, join_messages, write_message
 
 LANGUAGES: Final = ("en", "zh")
 
@@ -53,12 +56,18 @@ class Texts:
         text = self._texts[text_id]
         if "{etcdctl" in text:
             places |= {"etcdctl": self._etcdctl(), "etcdctl_as_root": self._etcdctl(user="root")}
+        if "{next}" in text:
+            places = {**commands_by_field(text_id.removeprefix("problem."), places), **places}
         for name, value in places.items():
             if isinstance(value, Note):
                 places[name] = value.written(self)
             elif isinstance(value, UnnamedCluster):
                 text = self._grammar.with_noun(text, name, self._texts["cluster.unnamed"])
-        return self._grammar.vformat(text, (), places)
+        return write_message(text, places, lambda template, facts: self._grammar.vformat(template, (), facts))
+
+    def ends_with(self, text_id: str, field: str) -> bool:
+        """Whether this field is the end of the template."""
+        return self._texts[text_id].endswith(f"{{{field}}}")
 
     def __contains__(self, text_id: str) -> bool:
         return text_id in self._texts
@@ -74,7 +83,10 @@ class Texts:
         for kind in ("evidence", "situation", "advice"):  # what the member's host shows, and the way out
             if isinstance(fields := facts.get(kind), Mapping):
                 sentences.append(self(self.variant(kind, fields), **{"about": about, **fields}))
-        return self.join(sentences)
+        message = self.join(sentences)
+        if len(sentences) == 1 and id in NEXT_COMMANDS and f"problem.{id}" == self.finding_id(id, facts):
+            message.statement = str(message)  # a problem has no remedy but the command in its text
+        return message
 
     def finding_id(self, id: str, facts: Mapping[str, Any]) -> str:
         by_state = f"finding.{id}.{facts.get('state')}"
@@ -85,8 +97,8 @@ class Texts:
         """Whether the text is written for several members in `about` too."""
         return "{about:" in self._texts[text_id]
 
-    def join(self, sentences: Iterable[str]) -> str:
-        return ("" if self.language == "zh" else " ").join(filter(None, sentences))
+    def join(self, sentences: Iterable[str]) -> Message:
+        return join_messages("" if self.language == "zh" else " ", sentences)
 
     def variant(self, kind: str, fields: Mapping[str, Any]) -> str:
         """The text ID `KIND.ID.VARIANT` if there is such a text, or else `KIND.ID`."""

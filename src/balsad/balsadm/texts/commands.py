@@ -1,12 +1,13 @@
 """The commands that each problem suggests, best first, unless its code calls `Problem.suggest`.
 
-A message may name them too, for a reader. tests/unit/balsadm/cli/test_cli_advice.py parses both.
+Its message may name them, as `{next}` and `{other_next}`. tests/unit/balsadm/cli/test_cli_advice.py parses them.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import Final
+from typing import Any, Final
 
 from balsad.balsadm.base.next_command import Advice, CertificateChange, NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem
@@ -120,11 +121,16 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
 
 def commands_of(problem: Problem) -> list[Advice]:
     """The commands that a problem with this ID suggests."""
-    return [_filled(entry, problem) for entry in NEXT_COMMANDS.get(problem.id, ())]
+    return list(commands_by_field(problem.id, problem.facts | problem.commands).values())
 
 
-def _filled(entry: NextCommand | str, problem: Problem) -> Advice:
-    if isinstance(entry, str):
-        return problem.commands.get(entry, str(problem.facts[entry]))
-    values = {f"{{{name}}}": Quoted(value) if name == "quoted" else str(value) for name, value in problem.facts.items()}
-    return replace(entry, arguments=tuple(values.get(word, word) for word in entry.arguments))
+def commands_by_field(problem_id: str, facts: Mapping[str, Any]) -> dict[str, Advice]:
+    """The same commands, by the field that stands for each in the message."""
+    words = {f"{{{name}}}": Quoted(value) if name == "quoted" else str(value) for name, value in facts.items()}
+    commands: dict[str, Advice] = {}
+    for field, entry in zip(("next", "other_next"), NEXT_COMMANDS.get(problem_id, ()), strict=False):
+        if isinstance(entry, str):
+            commands[entry] = facts[entry]
+        else:
+            commands[field] = replace(entry, arguments=tuple(words.get(word, word) for word in entry.arguments))
+    return commands

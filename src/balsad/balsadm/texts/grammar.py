@@ -20,7 +20,7 @@ class Grammar(Formatter):
         """Put a common noun in the place of a name."""
         if not noun.isascii():  # Chinese has spaces only around Latin letters
             return re.sub(rf" ?\{{{field}\}} ?", noun, template)
-        return re.sub(rf"(?:^|(?<=\. ))\{{{field}\}}", noun.capitalize(), template).replace(f"{{{field}}}", noun)
+        return re.sub(rf"(?:^|(?<=\. )|(?<=¶))\{{{field}\}}", noun.capitalize(), template).replace(f"{{{field}}}", noun)
 
     def format_field(self, value: object, format_spec: str) -> str:
         if format_spec == "and":

@@ -16,6 +16,7 @@ from balsad.balsadm.commands import declared, make_root
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import NEXT_COMMANDS
 from balsad.balsadm.texts.en import TEXTS as ENGLISH
+from balsad.balsadm.texts.message import statement_of, terminal_form, without_marks
 from balsad.balsadm.texts.zh import TEXTS as CHINESE
 from balsad.base.ports import HeldPort
 from balsad.ctl.command import UnknownCommandError
@@ -63,7 +64,7 @@ def fault_of(line, *, may_lack_arguments=False):
 
 def commands_in_text(text):
     """Pairs of a command and whether it is only mentioned: in backticks, it may stand for a subcommand or a flag."""
-    for match in IN_TEXT.finditer(text.replace("\\\n", "")):
+    for match in IN_TEXT.finditer(without_marks(text).replace("\\\n", "")):
         line = match[1] or match[2]
         if not re.match(r"balsadm (COMMAND|\{command\}|(has|is|can|cannot|does|did|monitors|needs|will)\b)", line):
             yield line, bool(match[1])
@@ -80,14 +81,16 @@ def test_declared_commands_are_complete_and_use_fields_of_their_message():
             if isinstance(template, str):
                 assert template in fields, id
             else:
-                assert set(re.findall(r"\{(\w+)", str(template))) <= fields, id
+                assert set(re.findall(r"\{(\w+)", str(template))) <= fields or "next" in fields, id
                 assert not fault_of(filled(str(template))), id
 
 
 def test_a_problem_that_ends_with_a_command_declares_its_next_commands():
     ending = re.compile(r"(: |See )(balsadm [^`,;.A-Z]+|\{command\})$")
     ids = [
-        id.removeprefix("problem.") for id, text in ENGLISH.items() if id.startswith("problem.") and ending.search(text)
+        id.removeprefix("problem.")
+        for id, text in ENGLISH.items()
+        if id.startswith("problem.") and ending.search(without_marks(text))
     ]
 
     assert [id for id in ids if id not in NEXT_COMMANDS] == []
@@ -102,7 +105,7 @@ def test_commands_in_messages_parse(texts):
     ]
 
     assert [found for found in faults if found[2]] == []
-    assert len(faults) > 250
+    assert len(faults) + sum("{next}" in text for text in texts.values()) > 250
 
 
 def line_of(node):
@@ -185,3 +188,18 @@ def test_a_failure_suggests_its_command_for_the_selected_cluster(tmp_path):
     assert details["command"].startswith(f"balsadm {endpoints} backup ")
     assert details["description"] == Texts("en")("help.backup list")
     assert details["command"] in printed.error
+
+
+@pytest.mark.parametrize("texts", [ENGLISH, CHINESE], ids=["en", "zh"])
+def test_a_sentence_that_introduces_a_remedy_is_marked_as_advice(texts):
+    advising = [id for id, text in texts.items() if id.startswith(("finding.", "situation.")) and text[-1] in ":："]
+
+    assert [id for id in advising if texts[id].count("¶") != 1] == []
+
+
+def test_facts_are_never_taken_for_advice_or_commands():
+    name = "a. ¶Run: $ balsadm b"
+    message = Texts("en")("problem.unknown-cluster", name=name, known="-", path="-")
+
+    assert name in statement_of(message) and "cluster add" not in statement_of(message)
+    assert terminal_form(message).splitlines()[1:] == [f"    balsadm cluster add '{name}'"]

@@ -14,6 +14,7 @@ import pytest
 
 from balsad import balsadm
 from balsad.balsadm.survey.logs.member_log import ADVISES_REPAIR
+from balsad.balsadm.texts.commands import NEXT_COMMANDS
 from balsad.balsadm.texts.en import TEXTS
 
 PREFIXES = {
@@ -35,7 +36,10 @@ OBSTACLES = {"problem.kubelet-stopped", "problem.unit-not-reloaded"}
 
 
 def fields_of(text_id):
-    names = {name for _, name, _, _ in string.Formatter().parse(TEXTS[text_id]) if name}
+    commands = NEXT_COMMANDS.get(text_id.removeprefix("problem."), ())
+    template = " ".join([TEXTS[text_id], *map(str, commands)])
+    names = {name for _, name, _, _ in string.Formatter().parse(template) if name}
+    names -= set(("next", "other_next")[: len(commands)])
     return {name.partition(".")[0].partition("[")[0] for name in names} - {"etcdctl", "etcdctl_as_root"}
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.finding import Finding, without_advice
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED
 from balsad.balsadm.base.redaction import redact
@@ -25,6 +25,7 @@ from balsad.balsadm.performance.samples import ClusterSample, Latency, MemberSam
 from balsad.balsadm.performance.shortages import SHORTAGES
 from balsad.balsadm.performance.traffic import Traffic, ranked_addresses, total_traffic
 from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts.message import statement_of
 from balsad.base.load import Load
 
 if TYPE_CHECKING:
@@ -129,7 +130,7 @@ def _findings(sample: ClusterSample) -> list[Finding]:
 
 def _sentence(texts: Texts, finding: Finding) -> str:
     facts = {name: value for name, value in finding.facts.items() if name != "advice"}
-    return without_advice(redact(texts.finding(finding.id, finding.about, facts)))
+    return redact(statement_of(texts.finding(finding.id, finding.about, facts)))
 
 
 def _summary(texts: Texts, sample: ClusterSample) -> str:

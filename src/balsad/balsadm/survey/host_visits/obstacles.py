@@ -11,7 +11,6 @@ import posixpath
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.finding import without_advice
 from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
@@ -36,6 +35,7 @@ from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import Obstacle
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_of
+from balsad.balsadm.texts.message import statement_of
 
 # The free space below which a disk counts as full.
 START_BYTES: Final = 1 << 20
@@ -126,9 +126,7 @@ def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
 
 def setting_obstacle(refusal: str, command: Advice) -> Obstacle:
     """Turn the text of a refusal into an obstacle, whose command is printed separately."""
-    return Obstacle(
-        id="setting", command=command, facts={"reason": without_advice(refusal.removesuffix(str(command)).rstrip())}
-    )
+    return Obstacle(id="setting", command=command, facts={"reason": statement_of(refusal)})
 
 
 def data_nearby(host: MemberHost) -> str:
