@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from balsad.balsadm.base.problem import USAGE, Problem, UserWanted
+from balsad.balsadm.base.problem import USAGE, Problem, Unreachable, UserWanted
 from balsad.balsadm.cluster.members import why_unreachable
 from balsad.errors import RequestError
 
@@ -14,7 +14,7 @@ _USER_WANTED: Final = ("permission denied", "user name is empty", "user name not
 _LOGIN_FAILED: Final = "invalid user ID or password"
 
 
-class UnreachableError(Problem):
+class UnreachableError(Unreachable):
     """No endpoint accepts connections."""
 
 

@@ -16,7 +16,7 @@ from balsad.balsadm.base.next_command import (
     for_cluster,
     of_cluster,
 )
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, reason
+from balsad.balsadm.base.problem import REFUSED, USAGE, LoginSlow, NoResponse, Problem, reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
 from balsad.errors import RequestError, UserEmptyError
@@ -113,7 +113,7 @@ class ClusterSession:
             self.call(client.close())
             client = make_client(self.connection.of_user("", ""), self.loop, self.console)
             failure = self._explain_failed_login(client, problem)
-            if self.needs_login or failure.id == "login-slow":
+            if self.needs_login or isinstance(failure, LoginSlow):
                 self.call(client.close())
                 raise failure from None
             self._login_failure = failure
@@ -126,7 +126,7 @@ class ClusterSession:
 
         reads = self.call(read_at_each(anonymous))
         name, user = self.connection.label, self.connection.user_name
-        if Read.SERVED in reads and problem.id == "no-answer":
+        if Read.SERVED in reads and isinstance(problem, NoResponse):
             return Problem("login-slow", seconds=f"{self.connection.dial_timeout_s:g}", name=name, user=user)
         return (
             Problem("no-login", name=name, user=user)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import NextCommand, balsadm
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, TargetEmpty
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.doctor.gather import with_unread
 from balsad.balsadm.survey.cluster_survey import Sources, has_backups
@@ -66,7 +66,7 @@ def _with_first_target(sources: Sources, facts: Facts, revision: int) -> Facts:
         health = backup_health(sources.backups, revision, archive)
     except Problem as problem:
         url, reason = archive.target.url, sources.output.text.reason(problem.id, problem.facts)
-        if problem.id == _NOT_MOUNTED:
+        if isinstance(problem, TargetEmpty):
             remedy, fields = _after_mounting(url), {"target": url, "reason": reason}
             unmounted = Finding(id="backup-target-unreachable", severity="error", remedy=remedy, facts=fields)
             facts = replace(facts, backup_findings=(*facts.backup_findings, unmounted))

@@ -10,9 +10,8 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final
 
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.doctor import gather
 from balsad.balsadm.doctor.backups import with_backups
 from balsad.balsadm.doctor.checks import (
@@ -24,11 +23,9 @@ from balsad.balsadm.doctor.checks import (
     PEER_PORTS,
     USERS,
 )
+from balsad.balsadm.hosts.transport.interface import SshMissing
 from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.readings.cluster import Facts, address
-
-_NO_SHELL: Final = "no-ssh"
-"""The ID of the problem that no shell can be run, as in balsad's container image. That has no member to find."""
 
 
 def collect(
@@ -87,7 +84,7 @@ def _with_machine(facts: Facts, root: str) -> Facts:
 
     client_addresses = {address(url) for member in facts.members for url in member.client_urls}
     installed = []
-    with ignored(_NO_SHELL):
+    with suppress(SshMissing):  # balsad's container image has no shell, and no member to find
         installed = find_installed(proc=os.path.join(root, "proc"), with_containers=False)
     # A static pod counts even while it is down: its manifest has its flags.
     servers = (member.server for member in installed if member.is_running or member.server.manifest)

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import REFUSED, Problem, os_errors_as, reason
+from balsad.balsadm.base.problem import REFUSED, GuardRunning, Problem, os_errors_as, reason
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.history import History
@@ -116,5 +116,5 @@ def is_locked(path: str) -> bool:
     try:
         os.close(lock(path))
     except Problem as problem:
-        return problem.id == "guard-runs"
+        return isinstance(problem, GuardRunning)
     return False

@@ -22,7 +22,7 @@ from itertools import islice
 from pathlib import Path
 from typing import IO, Any, Final, cast
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, InvalidTime, Problem
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history.state import is_prefix
 from balsad.client.kv import prefix_end
@@ -95,9 +95,7 @@ def _moment(when: str) -> str:
         return ""
     try:
         return parse_past_time(when, datetime.now(UTC)).strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
-    except Problem as problem:
-        if problem.id != "when":
-            raise
+    except InvalidTime as problem:
         raise Problem("audit-when", code=USAGE, text=when) from problem
 
 

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, DoesNotRestore, Problem
 from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
@@ -90,11 +90,8 @@ def db_of_data_dir(path: str, name: str = "", *, may_lack_end: bool = False) -> 
         os.symlink(os.path.abspath(member), os.path.join(data_dir, "member"))
         try:
             salvage_all(data_dir, os.path.join(scratch, "work"), db, may_lack_end=may_lack_end)
-        except Problem as problem:
-            if problem.id == "does-not-restore":
-                problem.facts.update(
-                    member=name or path, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", "")
-                )
+        except DoesNotRestore as problem:
+            problem.facts.update(member=name or path, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", ""))
             raise
         yield db
 
@@ -109,8 +106,8 @@ def readable_part(path: str) -> Iterator[str]:
     with ExitStack() as files:
         try:
             db = files.enter_context(db_of_data_dir(path, may_lack_end=True))
-        except Problem as problem:
-            if problem.id != "does-not-restore" or (own := db_file_in(path)) is None:
+        except DoesNotRestore:
+            if (own := db_file_in(path)) is None:
                 raise
             db = own
         yield db

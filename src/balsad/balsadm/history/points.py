@@ -28,7 +28,19 @@ from balsad.balsadm.backup.restore_points.outcomes import (
     Request,
 )
 from balsad.balsadm.backup.restore_points.recency import is_abandoned
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import (
+    REFUSED,
+    USAGE,
+    Compacted,
+    DoesNotRestore,
+    NoChain,
+    NoResponse,
+    NotPermitted,
+    Problem,
+    TimeBeforeBackups,
+    Unreachable,
+    UserWanted,
+)
 from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead, member_dir, readable_part, refuse_running
@@ -56,7 +68,6 @@ BACKUP: Final = "backup:"
 FILE: Final = "file:"
 LOOK_BACK_S: Final = 15.0
 """The time limit of a search for old versions of a key."""
-_NO_LIVE_READ: Final = ("not-permitted", "user-wanted", "unreachable", "no-answer")
 
 
 @contextmanager
@@ -89,9 +100,9 @@ def _at_revision(files: ExitStack, sources: Sources, revision: int, about: bytes
         return _backup_state(files, sources, LATEST, revision)
     try:
         return sources.session.call(LiveState.at(sources.session.client, about, revision))
-    except Problem as problem:
-        if problem.id == "compacted" and (targets := _continued_targets(sources, needs_segments=False)):
-            with ignored("no-chain"):
+    except Compacted:
+        if targets := _continued_targets(sources, needs_segments=False):
+            with suppress(NoChain):
                 return from_backups(sources, targets, Request(revision=revision), partial(_stored_state, files))
         raise
 
@@ -103,7 +114,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
     record_request(sources.output, request)
     session, readable_key = sources.session, b""
     if not request.timeline:
-        with ignored(*_NO_LIVE_READ):
+        with suppress(NotPermitted, UserWanted, Unreachable, NoResponse):
             session.call(session.client.kv.get(about or b"\0", count_only=True, timeout=session.timeout_s))
             readable_key = about or b"\0"
     is_resolved = False
@@ -114,7 +125,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         point, is_resolved = _resolve_time(source, own, at), True
         sources.output.add_note("past.moment", time=_local(at), revision=point.revision)
         if readable_key and point.stored is source.history.current and source.is_continued():
-            with ignored("compacted"):
+            with suppress(Compacted):
                 record_delivery(sources.output, source.history, point)
                 return session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
         return _stored_state(files, source, own)
@@ -136,8 +147,8 @@ def _resolve_time(source: BackupSource, request: Request, at: datetime) -> Exact
         raise Problem("no-moment-ever", code=USAGE, time=_local(at))
     try:
         return source.resolve(request)
-    except Problem as problem:
-        if problem.id != "moment-before" or request.timeline:
+    except TimeBeforeBackups as problem:
+        if request.timeline:
             raise
         raise Problem("no-moment", code=USAGE, time=_local(at), oldest=_local(backups[-1].manifest.taken)) from problem
 
@@ -150,9 +161,7 @@ def _by_leases(sources: Sources, when: str, at: datetime, about: bytes) -> int:
     session, root = sources.session, sources.kubernetes_root
     try:
         first, last = session.call(revisions_at(session.client, at, root))
-    except Problem as problem:
-        if problem.id != "not-permitted":
-            raise
+    except NotPermitted as problem:
         if about.startswith(f"{root}/".encode()):
             sources.output.add_note("past.no-leases", user=problem.facts["user"], prefix=f"{root}/leases/")
         return 0
@@ -193,7 +202,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
             except Problem as problem:
                 sources.output.add_note("past.log-ahead", path=path)
                 defect = problem
-                if problem.id == "does-not-restore":
+                if isinstance(problem, DoesNotRestore):
                     path = files.enter_context(readable_part(path))
     state = files.enter_context(closing(FileState(path, revision)))
     state.defect = defect

@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, TypeVar
 
-from balsad.balsadm.backup.catalog.archive import DAMAGED_BACKUP, LATEST, RESTORABLE, Archive, Scope
+from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE, Archive, Scope
 from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.catalog.segment_store import UNREADABLE, ChangeStore, SegmentDamagedError, SegmentGoneError
 from balsad.balsadm.backup.catalog.store import load_catalog, newest_anchor
@@ -33,7 +33,7 @@ from balsad.balsadm.backup.restore_points.outcomes import (
 )
 from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.targets import BACKUP_NAME
-from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.problem import USAGE, BackupDamaged, BackupMissing, DirectoryMissing, Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.base.times import parse_past_time
@@ -244,8 +244,8 @@ class BackupSource:
                     reloads = self._recover(problem, reloads)
                 except OtherHistoryError:
                     self._avoid_base(request, point)
-                except Problem as problem:
-                    if problem.id not in DAMAGED_BACKUP or request.backup == base:
+                except BackupDamaged as problem:
+                    if request.backup == base:
                         raise
                     output.add_note(f"problem.{problem.id}", **problem.facts)
                     self._exclude([base], [])
@@ -391,7 +391,7 @@ def names_source(sources: Sources, point: str) -> bool:
     if point.startswith(("backup:", "file:")):
         return True
     if BACKUP_NAME.fullmatch(name := point.partition("@")[0]):
-        with ignored("no-such-backup", "no-folder"):
+        with suppress(BackupMissing, DirectoryMissing):
             targets = load_targets(sources.backups, name, scope=_LAST_DAY).readable
             return any(target.named is not None and target.named.name == name for target in targets)
     return False

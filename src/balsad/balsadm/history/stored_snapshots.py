@@ -19,7 +19,7 @@ from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as
+from balsad.balsadm.base.problem import USAGE, DirectoryMissing, NoSnapshotInside, Problem, os_errors_as
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.snapshot_file import may_be_snapshot, opened_snapshot
@@ -84,7 +84,7 @@ def _is_other_archive(snapshot: StoredSnapshot, output: Reporter) -> bool:
             with opened_snapshot(path):
                 return False
         except Problem as problem:  # Any other fault is reported when the file is tested.
-            return problem.id == "snapshot-none-inside"
+            return isinstance(problem, NoSnapshotInside)
 
 
 def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
@@ -109,7 +109,7 @@ def find_snapshot(settings: BackupSettings, name: str) -> StoredSnapshot | None:
                 return found
         except Problem as problem:
             # With two targets, the search for a backup of this name reports the one that fails.
-            if len(each) == 1 and problem.id != "no-folder":
+            if len(each) == 1 and not isinstance(problem, DirectoryMissing):
                 raise
     return None
 

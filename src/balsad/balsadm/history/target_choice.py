@@ -14,6 +14,7 @@ unless it turns out to be damaged. If none serves the request, the refusal offer
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
@@ -21,12 +22,18 @@ from balsad.balsadm.backup.catalog.model import StoredTimeline
 from balsad.balsadm.backup.configuration.selection import TargetHistory, Targets, is_of_other_cluster, newest_target
 from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.restore_points.by_revision import furthest
-from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError, Refusal, Request, RestorePoint
+from balsad.balsadm.backup.restore_points.outcomes import (
+    EmptiedClusterError,
+    LossRefusal,
+    Refusal,
+    Request,
+    RestorePoint,
+)
 from balsad.balsadm.backup.restore_points.recency import counterpart, is_abandoned
 from balsad.balsadm.backup.restore_points.resolver import latest_timeline, resolve
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import BackupMissing, Problem, TimelineMissing
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.output.reporter import Reporter
 
@@ -124,7 +131,7 @@ def _by_name(targets: Sequence[TargetHistory], request: Request) -> list[_Candid
 def _by_timeline(targets: Sequence[TargetHistory], request: Request) -> list[_Candidate]:
     selected: dict[TargetHistory, StoredTimeline] = {}
     for owner in targets:
-        with ignored("no-such-timeline"):
+        with suppress(TimelineMissing):
             selected[owner] = owner.history.find(request.timeline)
             break
     else:
@@ -169,7 +176,7 @@ def _best_refusal(output: Reporter, candidates: Sequence[_Candidate], problems: 
     tried = [problems[own.target.url] for own in candidates if not own.is_outdated]
     best = max(tried, key=_offered_revision)
     for url, problem in problems.items():
-        if problem.id == "no-such-backup" and candidates[0].request.backup:
+        if isinstance(problem, BackupMissing) and candidates[0].request.backup:
             _mention_other_points(output, url)
         elif problem is not best:
             output.note_once("restore.target-refused", url=url, reason=output.text.reason(problem.id, problem.facts))
@@ -216,7 +223,7 @@ def _nearer_point(outdated: _Candidate, candidates: Sequence[_Candidate], refusa
 def _offering(refusal: Refusal, point: RestorePoint) -> Refusal:
     """A refusal that states a loss states that of its alternative."""
     refusal.alternative = point
-    if refusal.id.startswith("loss-") and isinstance(last := refusal.facts.get("last"), int):
+    if isinstance(refusal, LossRefusal) and isinstance(last := refusal.facts.get("last"), int):
         refusal.facts.update(first=point.revision + 1, count=last - point.revision)
     return refusal
 

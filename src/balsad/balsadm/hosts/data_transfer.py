@@ -10,7 +10,7 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import RESERVE_BYTES, check_space, require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, DiskTooFull, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -125,10 +125,8 @@ class HostWork:
         """`require_space` for one member of a running cluster, whose own data may be what takes the space."""
         try:
             self.require_space(db_bytes)
-        except Problem as problem:
+        except DiskTooFull as problem:
             host = self.host
-            if problem.id != "disk-space":
-                raise
             path = f"{host.data_dir}/member"
             own_bytes, free = _used_bytes(host, f"{path}/"), free_bytes(machine_of(host), host.data_dir) or 0
             if free + own_bytes < db_bytes + RESERVE_BYTES:

@@ -6,7 +6,7 @@ import os
 import threading
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, fields, replace
 from typing import Final
 
@@ -18,12 +18,12 @@ from balsad.balsadm.backup.changes.scheduler import BackupActions
 from balsad.balsadm.backup.configuration.policy import ENCRYPTION_CHECK_S, identity_of, own_table, require_encryption
 from balsad.balsadm.backup.configuration.settings import KEEP_FLAGS
 from balsad.balsadm.backup.configuration.target_setup import changes_directory, check_new_target
-from balsad.balsadm.backup.formats.generations import OUTDATED, Generation, GenerationReader
+from balsad.balsadm.backup.formats.generations import Generation, GenerationReader
 from balsad.balsadm.backup.formats.metrics import write_metrics
 from balsad.balsadm.backup.formats.packing import AGE, Packer, make_packer
 from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.members.member_http import MemberHttp
-from balsad.balsadm.base.problem import FAILED, Problem, ignored
+from balsad.balsadm.base.problem import FAILED, PolicyOutdated, Problem, TargetFull, WrongPassword
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client, page_tls
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file as config
@@ -91,7 +91,7 @@ class _LiveSettings:
                 if silent.session.other_urls:  # A session turns to these if the configured endpoints are gone.
                     connection = replace(connection, endpoints=tuple(silent.session.client.endpoints))
             except FAILURES as error:  # The archiver meets any other failure itself.
-                if isinstance(error, Problem) and error.id == "wrong-password":
+                if isinstance(error, WrongPassword):
                     raise
         self.endpoints = connection.endpoints
         return connection
@@ -142,7 +142,7 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
     context.session.cluster_id()  # Report wrong credentials now, instead of retrying them forever.
     check_new_target(context.output, archive, spool)
     archive.target.check()
-    with ignored(OUTDATED):  # The archiver stands by until that has changed.
+    with suppress(PolicyOutdated):  # The archiver stands by until that has changed.
         live.check_policy()
         live.packer()
 
@@ -152,7 +152,7 @@ def make_archiver(context: Context, on_event: events.Listener, take_backup: Call
     def listen(event: events.Event) -> None:
         if isinstance(event, events.Standby | events.Archiving):
             spool.mark_used()  # The target has a timeline, even if this host never takes a backup.
-        elif isinstance(event, events.Failure) and event.problem.id == "target-full":
+        elif isinstance(event, events.Failure) and isinstance(event.problem, TargetFull):
             spool.set_target_full(is_full=True)
         elif isinstance(event, events.TargetRecovered | events.Resumed):
             spool.set_target_full(is_full=False)

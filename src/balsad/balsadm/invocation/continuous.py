@@ -11,11 +11,10 @@ from typing import Final
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.archiver import Archiver
-from balsad.balsadm.backup.formats.generations import OUTDATED
 from balsad.balsadm.backup.formats.guard_records import Role
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.schedule.handshake import Handshake, Request, Response
-from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.base.problem import FAILED, BackupRunFailed, PolicyOutdated, Problem
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config.target_kinds import FILE_SETTINGS, Value, kind_of
 from balsad.balsadm.invocation import archiving
@@ -164,7 +163,7 @@ class ContinuousBackup:
                     if _read_inputs(context) != self._inputs:
                         self.restart()
             error, since_s = self.failure(), time.monotonic() - _DISPLACED_S
-            error = error if error is not None and error.id == OUTDATED else self.failure(record_s)
+            error = error if isinstance(error, PolicyOutdated) else self.failure(record_s)
             presence.update(self._role(error), error, sum(at_s > since_s for at_s in self._displaced_s))
         presence.leave()
 
@@ -207,7 +206,7 @@ class ContinuousBackup:
                 return Response(request.nonce, name, is_standby=is_standby)
             except FAILURES as error:
                 problem = context.session.problem_of(error)
-                is_child = problem.id == "follow-run"
+                is_child = isinstance(problem, BackupRunFailed)
                 text = problem.facts["reason"] if is_child else context.text(f"problem.{problem.id}", **problem.facts)
                 return Response(request.nonce, error=str(text), error_id=problem.id)
 

@@ -17,7 +17,7 @@ from dataclasses import replace
 from typing import Final, TypeVar
 
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import BackupMissing, DirectoryMissing, DoesNotRestore, InvalidTime, Problem
 from balsad.balsadm.history import State
 from balsad.balsadm.history.data_dir import db_file_in, member_dir, readable_part
 from balsad.balsadm.history.points import BACKUP, FILE, open_state
@@ -27,7 +27,6 @@ T = TypeVar("T")
 _TIMELINE: Final = "timeline:"
 _REMOTE: Final = re.compile(r"(?!file:|backup:)(\w[\w.@:%-]*):(/(?!/).*)")
 _SERVER_NAME: Final = re.compile(r"(?!latest$|now$|\d+$|\d{8}T)\w[\w.-]*")
-_UNKNOWN_NAME: Final = ("when", "no-such-backup", "no-folder")
 
 
 @contextmanager
@@ -49,8 +48,8 @@ def opened_copy(
         with ExitStack() as files:
             try:
                 source = files.enter_context(opened_source(sources, local, when, needs_users=needs_users))
-            except Problem as problem:
-                if problem.id != "does-not-restore" or (member := member_dir(path)) is None:
+            except DoesNotRestore as problem:
+                if (member := member_dir(path)) is None:
                     raise
                 if needs_log:
                     if member == path and "/" in name and db_file_in(path):
@@ -110,7 +109,7 @@ def _fetch_path(files: ExitStack, sources: Sources, host: str, path: str) -> str
 
 def _fetch_server(files: ExitStack, sources: Sources, name: str, problem: Problem) -> str:
     """Raises `problem`, which says that the name is nothing else, if it is no server either."""
-    if problem.id not in _UNKNOWN_NAME or not _SERVER_NAME.fullmatch(name):
+    if not isinstance(problem, InvalidTime | BackupMissing | DirectoryMissing) or not _SERVER_NAME.fullmatch(name):
         raise problem
     from balsad.balsadm.invocation.server_data import fetch_server_data
 

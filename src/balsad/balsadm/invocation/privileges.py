@@ -7,9 +7,10 @@ from contextlib import suppress
 from typing import Final
 
 from balsad.balsadm.base.next_command import NextCommand
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, CertificateUnreadable, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.base.sudo import program_for_sudo
+from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.invocation.context import Context
 
@@ -38,9 +39,9 @@ def with_sudo_advice(context: Context, problem: Problem) -> Problem:
     """The problem itself, unless it is caused by a member's file on this machine."""
     if os.geteuid() == 0:
         return problem
-    if problem.id == "host-permission" and problem.facts["host"] == place_of("") and not problem.next_commands:
+    if isinstance(problem, PermissionMissing) and problem.facts["host"] == place_of("") and not problem.next_commands:
         return problem.suggest(_with_sudo(context))
-    if problem.id == "certificate-files":
+    if isinstance(problem, CertificateUnreadable):
         connection = context.session.connection
         for path in filter(_is_denied, (connection.key, connection.cert, connection.cacert)):
             return _needs_root(context, path, problem.code)

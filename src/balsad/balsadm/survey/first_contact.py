@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, NoTunnel, Outage, Problem, UserWanted
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.probing import LEARNER_REFUSAL
 from balsad.balsadm.cluster.session import ClusterSession
@@ -13,13 +13,6 @@ from balsad.balsadm.cluster.verdict import Health
 
 if TYPE_CHECKING:
     from balsad.balsadm.hosts.transport.interface import Refusal
-
-# The IDs of problems that `ClusterSession.probe` raises.
-_OUTAGES: Final = ("unreachable", "no-answer", "no-login")
-"""No endpoint connects, none responds, or a login fails for lack of a leader."""
-_NO_TUNNEL: Final = "no-forwarding"
-"""The ports are closed to this machine, and sshd refuses to forward them. The cluster may be healthy."""
-_USER_REQUIRED: Final = "user-wanted"
 
 
 def probe_endpoints(session: ClusterSession) -> tuple[list[MemberStatus], Problem | None]:
@@ -39,27 +32,27 @@ def _probe(session: ClusterSession) -> tuple[list[MemberStatus], Problem | None]
     try:
         return session.probe(), None
     except Problem as problem:
-        if not session.has_client or problem.id == _NO_TUNNEL:
+        if not session.has_client or isinstance(problem, NoTunnel):
             raise
         return [], problem
 
 
 def _needs_login(members: Sequence[MemberStatus], failure: Problem | None) -> bool:
     if failure is not None:
-        return failure.id == _USER_REQUIRED
+        return isinstance(failure, UserWanted)
     return any(member.health is Health.ACCESS_DENIED for member in members)
 
 
 def may_find_members_elsewhere(failure: Problem) -> bool:
     """Whether to search the hosts and the record: the cluster is down, or the endpoint is a learner."""
-    return failure.id in _OUTAGES or failure.facts.get("reason") == LEARNER_REFUSAL
+    return isinstance(failure, Outage) or failure.facts.get("reason") == LEARNER_REFUSAL
 
 
 def blocking_refusal(
     refusals: Sequence[Refusal], members: Sequence[MemberStatus], failure: Problem, *, lacks_tls_files: bool
 ) -> Refusal | None:
     """Return the first refusal of ssh or sudo, if access to a host would have overcome `failure`."""
-    if not refusals or failure.id not in _OUTAGES:
+    if not refusals or not isinstance(failure, Outage):
         return None
     is_rejected = failure.code == USAGE or any(member.health is Health.TLS_REJECTED for member in members)
     if is_rejected:

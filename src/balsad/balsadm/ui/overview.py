@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import NoResponse, Problem, Unreachable
 from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
@@ -65,7 +65,7 @@ async def _outage_page(visit: Visit, error: RequestError) -> Page:
     """The page when no member responds: the last known members, the backups, and the next steps."""
     texts, visitor = visit.texts, visit.visitor
     problem = problem_of_call(error, visitor.client.endpoints, visitor.asks_as)
-    if problem.id not in ("unreachable", "no-answer"):
+    if not isinstance(problem, Unreachable | NoResponse):
         raise error
     checked = None if visit.source is None else await visit.source.findings("silent")
     since = texts("ui.silent.since", time=visitor.seen_at) if visitor.seen_at else texts("ui.silent.never")

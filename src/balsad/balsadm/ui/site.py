@@ -10,7 +10,7 @@ from importlib import import_module
 from importlib.resources import files
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import NotPermitted, Problem
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.texts import LANGUAGES, Texts, accepted_language
 from balsad.balsadm.ui.access import Sessions, Token, is_own_name, is_own_origin
@@ -233,7 +233,7 @@ class Site:
             error, status = problem_of_call(error, endpoints, "" if visitor is None else visitor.asks_as), 502
         if isinstance(error, Problem):
             text = texts(f"problem.{error.id}", **error.facts)
-            if error.id == "not-permitted" and visitor is not None:
+            if isinstance(error, NotPermitted) and visitor is not None:
                 text = texts("ui.not-permitted", user=visitor.asks_as, reason=error.facts["reason"])
         else:
             _log.error("a page failed", exc_info=error)

@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Compacted, Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history.object_plan import ObjectPlan
 from balsad.balsadm.history.rollback import Plan
@@ -94,8 +94,8 @@ class Visitor:
             revision = int(when) if when.isdecimal() else 0
             try:
                 return Opened(await present(self.client, about, revision), when=str(revision or ""))
-            except Problem as problem:
-                if problem.id != "compacted" or source is None:
+            except Compacted:
+                if source is None:
                     raise
                 # The stored changes may still contain it.
                 return await source.open(when, about)

@@ -34,8 +34,6 @@ INCOMPLETE_AGE: Final = timedelta(days=1)
 Failures = list[tuple[str, dict[str, Any]]]
 """Findings about a backup, each an ID with its fields."""
 MANIFESTS_AT_ONCE: Final = 16
-DAMAGED_BACKUP: Final = ("part-missing", "part-altered", "backup-altered")
-"""The problems of a read that show damage, as opposed to a failing target."""
 _OWN_FILE: Final = re.compile(r"part-\d+|contents|(proof|failure|changes)-[^/]+\.json")
 """Files that are removed with a backup. Other tools also name directories by the time; their files are retained."""
 

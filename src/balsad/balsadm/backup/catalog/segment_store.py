@@ -33,7 +33,7 @@ from balsad.balsadm.backup.formats.segment import (
 from balsad.balsadm.backup.targets import Target, descending, first_page, list_after, of_descending
 from balsad.balsadm.base.ahead import in_order
 from balsad.balsadm.base.plain import of_plain
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, IdentityMissing, Problem
 
 MARKS: Final = "marks/"
 _MARK_FORMAT: Final = 1
@@ -58,6 +58,10 @@ class SegmentDamagedError(Problem):
 
 class SegmentEncryptedError(Problem):
     """The secret key of a segment was not given."""
+
+
+class SegmentWithoutKeyError(SegmentEncryptedError, IdentityMissing):
+    """No secret key was given."""
 
 
 class SegmentKeyError(SegmentEncryptedError):
@@ -173,7 +177,7 @@ class ChangeStore:
         try:
             while step := next((step for magic, step in _MAGIC if data.startswith(magic)), ""):
                 if step == AGE and not self._identities:
-                    raise SegmentEncryptedError("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
+                    raise SegmentWithoutKeyError("changes-encrypted", code=USAGE, name=self.prefix + segment.name)
                 data = unpack(data, [step], self._identities)
         except OtherKeyError as error:
             raise SegmentKeyError("segment-other-key", code=USAGE, name=self.prefix + segment.name) from error

@@ -37,7 +37,6 @@ from balsad.balsadm.backup.changes.watching import Watcher, WatchHooks
 from balsad.balsadm.backup.coordination.live_history import is_elsewhere, may_serve_other_cluster, refuse_live_history
 from balsad.balsadm.backup.coordination.runner import LOCK, load_runner, try_lock
 from balsad.balsadm.backup.formats.anchor import Anchor, Break
-from balsad.balsadm.backup.formats.generations import OUTDATED
 from balsad.balsadm.backup.formats.manifest import format_time
 from balsad.balsadm.backup.formats.observations import parse_record
 from balsad.balsadm.backup.formats.packing import AGE
@@ -46,7 +45,7 @@ from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Re
 from balsad.balsadm.backup.formats.times import ClusterClock
 from balsad.balsadm.backup.members.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
 from balsad.balsadm.backup.members.member import StreamEndedError, choose_endpoint
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import HistoryInUse, PolicyOutdated, Problem, reason
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
@@ -232,9 +231,8 @@ class Archiver:
     def _check_policy(self) -> None:
         try:
             self._options.check_policy()
-        except Problem as problem:
-            if problem.id == OUTDATED:
-                remove_unmerged(self._options.directory)
+        except PolicyOutdated:
+            remove_unmerged(self._options.directory)
             raise
 
     def _history_in(self, catalog: Catalog, cluster: ClusterIdentity) -> ClusterHistory:
@@ -372,8 +370,8 @@ class Archiver:
         target = self._archive.target
         try:
             refuse_live_history(target, attempt.catalog, current, attempt.cluster, sleep=self._stop.wait)
-        except Problem as problem:
-            if problem.id == "history-in-use" and is_elsewhere(current, attempt.cluster):
+        except HistoryInUse as problem:
+            if is_elsewhere(current, attempt.cluster):
                 self._rival = current.timeline.id, problem
             raise
         return not (self._stop.is_set() or timelines.has_newer_timeline(target, attempt.catalog))
@@ -557,7 +555,7 @@ class Archiver:
             except ReplacedError:
                 is_replaced.set()
             except Problem as problem:  # A failing target is reported by the outbox and the pulses.
-                if problem.id == OUTDATED:
+                if isinstance(problem, PolicyOutdated):
                     is_superseded.set()
 
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from balsad.balsadm.backup.formats.timeline import DIVERGED
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, TargetFull
 
 
 @dataclass(frozen=True)
@@ -108,7 +108,7 @@ class TargetUnavailable(Failure):
 
     @property
     def is_full(self) -> bool:
-        return self.problem.id == "target-full"
+        return isinstance(self.problem, TargetFull)
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,6 @@ from balsad.balsadm.backup.changes.events import BackupCause
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.formats.anchor import make_anchor
 from balsad.balsadm.backup.formats.damage import DAMAGE, DamageRecords
-from balsad.balsadm.backup.formats.generations import OUTDATED
 from balsad.balsadm.backup.formats.observations import AuthState
 from balsad.balsadm.backup.formats.timeline import Timeline
 from balsad.balsadm.backup.restore_points.retention import remove_expired_segments
@@ -29,7 +28,7 @@ from balsad.balsadm.backup.restore_points.users import (
 )
 from balsad.balsadm.backup.verification.chains import needs_verification
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import PolicyOutdated, Problem, reason
 
 _RETRY_S_MAX: Final = 900.0
 _PURGE_S: Final = 86400.0
@@ -204,9 +203,7 @@ class Scheduler:
         """Do what is due. Returns the time until the next check."""
         try:
             generation = self._options.check_policy()
-        except Problem as problem:
-            if problem.id != OUTDATED:
-                raise
+        except PolicyOutdated:
             return self._timings.backup_check_s  # The archiver is about to stand by.
         history, stored = self._load()
         every_s, now_ms = self._options.every_s, self._now_ms()

@@ -38,7 +38,7 @@ from balsad.balsadm.backup.members.member import (
     status_code,
 )
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import NoMemberToWatch, Problem
 from balsad.balsadm.cluster.members import single_endpoint
 from balsad.client.channel import RpcStream
 from balsad.client.client import Client
@@ -372,4 +372,4 @@ def _is_transient(error: Exception) -> bool:
     """Whether a new stream may succeed."""
     if isinstance(error, RequestError):
         return isinstance(error, NoLeaderError) or status_code(error) in _TRANSIENT
-    return not isinstance(error, Problem) or error.id in ("no-voting-member", "followed-another")
+    return not isinstance(error, Problem) or isinstance(error, NoMemberToWatch)

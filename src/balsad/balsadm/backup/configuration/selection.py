@@ -13,7 +13,7 @@ from balsad.balsadm.backup.coordination.live_history import is_elsewhere
 from balsad.balsadm.backup.formats.damage import DAMAGE
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.restore_points.recency import is_behind
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, BackupAmbiguous, BackupMissing, Problem
 from balsad.balsadm.base.redaction import redact
 
 
@@ -139,12 +139,12 @@ def load_targets(
                 readable.append(TargetHistory(own, archive, load_history(own, archive)))
             else:
                 readable.append(TargetHistory(own, archive, *find_backup(own, archive, name)))
+        except BackupAmbiguous:
+            raise
         except Problem as problem:
-            if problem.id == "several-backups":
-                raise
             problems[redact(own.text("target"))] = problem
     if not readable:
-        raise min(problems.values(), key=lambda problem: problem.id == "no-such-backup")
+        raise min(problems.values(), key=lambda problem: isinstance(problem, BackupMissing))
     return Targets(readable, problems)
 
 

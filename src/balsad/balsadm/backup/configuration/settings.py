@@ -22,7 +22,7 @@ from balsad.balsadm.backup.formats.packing import make_packer, read_identity
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets import MountedTarget, Target, is_same_target, normalize_url, open_target
 from balsad.balsadm.backup.targets.options import parse_options, with_options
-from balsad.balsadm.base.problem import USAGE, Problem, ignored
+from balsad.balsadm.base.problem import USAGE, NoStateDir, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cluster.session import ClusterSession
@@ -171,7 +171,7 @@ class BackupSettings:
 
     def _was_used(self, url: str) -> bool:
         """Whether this machine has seen the cluster's backups in a target."""
-        with ignored("no-state-dir"):
+        with suppress(NoStateDir):
             return self.spool(url).was_used
         return False
 

@@ -40,7 +40,7 @@ from balsad.balsadm.backup.verification.pruning import remove_expired_backups
 from balsad.balsadm.backup.verification.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.ahead import THREADS, in_order
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import BackupAltered, BackupRunning, Problem, SystemFailure, TimelineChanged, reason
 from balsad.balsadm.output.progress import stage
 
 _MIB: Final = 1 << 20
@@ -143,9 +143,7 @@ def ensure_backup(
         except _OutvotedError as error:
             options = replace(options, abandoned=error.backup)
             continue
-        except Problem as problem:
-            if problem.id != "runs-here":
-                raise
+        except BackupRunning:
             progress.waiting(None)
             spool.wait()
             continue
@@ -322,9 +320,7 @@ class BackupRun:
                 outcome.verdict = self._drill(drill, draft, check)
         try:
             manifest = replace(draft, parts=tuple(sending.result()))
-        except Problem as problem:
-            if problem.id != "backup-altered":
-                raise
+        except BackupAltered as problem:
             self._spool.clear()
             raise Problem("does-not-restore", member=draft.member.name, reason=NO_CHECKSUM) from problem
         if outcome.verdict is not None:
@@ -339,9 +335,8 @@ class BackupRun:
         planned, manifest = manifest.timeline, replace(manifest, source_fault=source_fault)
         try:
             manifest = placement.commit(manifest, self._spool.snapshot, is_member_faulty=bool(source_fault))
-        except Problem as problem:
-            if problem.id == "timeline-changed":
-                self._spool.clear()
+        except TimelineChanged:
+            self._spool.clear()
             raise
         assert planned is not None and manifest.timeline is not None
         outcome.has_started_timeline = not planned.is_stored and planned.id == manifest.timeline.id
@@ -369,7 +364,7 @@ class BackupRun:
             return drill.run(path, draft.revision, ask_live, expect, check=check, read_all=self._options.read_all)
         except Problem as problem:
             self._spool.clear()
-            if problem.id == "system":
+            if isinstance(problem, SystemFailure):
                 raise Problem("spool", path=self._spool.directory, reason=problem.facts["reason"]) from problem
             raise Problem("does-not-restore", member=member, reason=problem.facts["reason"]) from problem
 
@@ -412,9 +407,9 @@ class BackupRun:
         try:
             with stage("progress.read-back", manifest.file.size) as advance:
                 self._archive.read(Backup(manifest), self._options.identities, None, advance)
+        except BackupAltered:  # each part is what was sent, so the spool has changed
+            raise
         except Problem as problem:
-            if problem.id == "backup-altered":  # each part is what was sent, so the spool has changed
-                raise
             self._outcome.failures.append((problem.id, problem.facts))
 
     def _put_contents(self, backup: str, contents: Mapping[str, int]) -> FileFacts:

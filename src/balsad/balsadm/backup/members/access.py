@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from typing import Final
 
 from balsad.balsadm.backup.members.member import StreamEndedError, open_overlap
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, NotPermitted, Problem, UserWanted
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.client.client import Client
 from balsad.client.messages import SnapshotRequest, SnapshotResponse
@@ -28,7 +28,7 @@ def require_backup_access(session: ClusterSession) -> None:
             return
         except Problem as problem:
             reason = str(problem.facts.get("reason"))
-            if problem.id in ("user-wanted", "not-permitted"):
+            if isinstance(problem, UserWanted | NotPermitted):
                 raise BackupNotPermitted("backup-not-permitted", code=USAGE, reason=reason) from problem
             # A member that has not yet applied the login rejects its token, and a stream is not retried by the client.
             if "invalid auth token" not in reason or attempt == _ATTEMPTS:

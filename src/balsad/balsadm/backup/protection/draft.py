@@ -41,7 +41,7 @@ from balsad.balsadm.backup.protection.stores import (
 )
 from balsad.balsadm.backup.schedule.job import Interval
 from balsad.balsadm.backup.targets import is_same_target, normalize_url
-from balsad.balsadm.base.problem import USAGE, Problem, ignored, unknown
+from balsad.balsadm.base.problem import USAGE, DirectoryMissing, Problem, unknown
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.config.file_changes import FileChange
 
@@ -94,14 +94,14 @@ def tables_of(policy: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 def read_catalog(store: Mapping[str, Any]) -> Catalog:
     """Empty for a directory that does not exist yet."""
-    with ignored("no-folder"):
+    with suppress(DirectoryMissing):
         return load_catalog(open_store(store))
     return Catalog()
 
 
 def _read_state(store: Mapping[str, Any], cluster: ClusterIdentity, *, patient: bool = True) -> StoredState:
     state = StoredState(archive := open_store(store, patient=patient))
-    with ignored("no-folder"):
+    with suppress(DirectoryMissing):
         state.catalog = load_catalog(archive)
         state.generation = load_generation(archive.target, cluster.name, archive.items)
         state.guards = read_guards(archive.target, cluster.name, archive.items)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -12,7 +13,7 @@ from balsad.balsadm.backup.formats.packing import can_decrypt, make_packer, new_
 from balsad.balsadm.backup.protection.stores import Flags, Table
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.base.files import PRIVATE_FILE
-from balsad.balsadm.base.problem import USAGE, Problem, ignored, os_errors_as
+from balsad.balsadm.base.problem import USAGE, KeyFileUnusable, Problem, os_errors_as
 from balsad.balsadm.config.file_changes import FileChange
 
 
@@ -39,7 +40,7 @@ def choose_keys(flags: Flags, policy: Table, default_path: str, *, is_adopted: b
     elif policy.get("recipients") and "identity" not in flags:
         candidates = [policy.pop("identity", "")] if is_adopted else []
         for path in filter(None, (*candidates, default_path)):
-            with ignored("unreadable", "identity"):
+            with suppress(KeyFileUnusable):
                 if "identity" not in policy and can_decrypt(policy["recipients"], path):
                     policy["identity"] = path
     recipients, path = policy.get("recipients", []), policy.get("identity", "")

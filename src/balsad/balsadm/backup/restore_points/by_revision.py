@@ -15,6 +15,8 @@ from balsad.balsadm.backup.catalog.chain import (
 from balsad.balsadm.backup.catalog.model import ClusterHistory, StoredTimeline
 from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.restore_points.outcomes import (
+    ChainRefusal,
+    LossRefusal,
     Refusal,
     RestorePoint,
 )
@@ -89,7 +91,7 @@ def at_revision(stored: StoredTimeline, revision: int) -> RestorePoint:
         if not stored.bases or not stored.timeline.start_revision <= revision <= stored.reached:
             raise Problem("no-chain", revision=revision, advice="") from error
         alternative = RestorePoint(stored, nearest) if nearest else named_point(stored, stored.bases[-1].name)
-        raise Refusal("no-chain", alternative, revision=revision) from error
+        raise ChainRefusal("no-chain", alternative, revision=revision) from error
 
 
 def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Refusal:
@@ -97,25 +99,25 @@ def loss_refusal(stored: StoredTimeline, point: RestorePoint, wanted: int) -> Re
     first = point.revision + 1
     fields = {"timeline": stored.label, "first": first, "last": wanted, "count": wanted - point.revision}
     if stored.is_directory_shared:
-        return Refusal("loss-shared-directory", point, cluster_id=stored.timeline.cluster_id, **fields)
+        return LossRefusal("loss-shared-directory", point, cluster_id=stored.timeline.cluster_id, **fields)
     for name, gap in stored.distrusted.items():
         if gap.first <= first <= gap.last:
-            return Refusal("loss-changes-differ", point, name=name, **fields)
+            return LossRefusal("loss-changes-differ", point, name=name, **fields)
     if stored.segments_end < first:
         for backup in stored.backups:
             if not backup.is_usable and backup.manifest.revision >= first:
-                return Refusal("loss-backup-unusable", point, name=backup.name, **fields)
+                return LossRefusal("loss-backup-unusable", point, name=backup.name, **fields)
         for entry in stored.lost_backups:
             if entry.revision >= first:
-                return Refusal("loss-manifest", point, name=entry.name, **fields)
-    return Refusal("loss-segment", point, **fields)
+                return LossRefusal("loss-manifest", point, name=entry.name, **fields)
+    return LossRefusal("loss-segment", point, **fields)
 
 
 def check_directory(history: ClusterHistory, point: RestorePoint) -> None:
     """Raises Refusal if the files that record the end of a point's timeline are missing."""
     stored, base = point.stored, point.chain.base
     if stored.lacks_changes_after(base) and not stored.segments:
-        raise Refusal("loss-all-segments", point, timeline=stored.label, name=base.name, url=history.url)
+        raise LossRefusal("loss-all-segments", point, timeline=stored.label, name=base.name, url=history.url)
     if stored.lacks_changes_after(base) or stored.is_partial_copy:
         raise Refusal("target-incomplete", point, timeline=stored.label, revision=point.revision, url=history.url)
 

@@ -9,7 +9,7 @@ from balsad.balsadm.backup.catalog.chain import (
     Chain,
 )
 from balsad.balsadm.backup.catalog.model import StoredTimeline
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, NoChain, Problem
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,6 +74,14 @@ class Refusal(Problem):
         self.alternative = alternative
         self.target = ""
         """The URL of the target that has the alternative, if that is the second one."""
+
+
+class ChainRefusal(Refusal, NoChain):
+    """No backup leads to the revision, but one leads to an earlier revision."""
+
+
+class LossRefusal(Refusal):
+    """The target has lost changes that it had stored."""
 
 
 class UnconfirmedTimeError(Refusal):

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
-from balsad.balsadm.backup.catalog.archive import DAMAGED_BACKUP, Archive, Backup, Failures
+from balsad.balsadm.backup.catalog.archive import Archive, Backup, Failures
 from balsad.balsadm.backup.catalog.model import ClusterHistory
 from balsad.balsadm.backup.catalog.segment_store import MARKS, SegmentEncryptedError
 from balsad.balsadm.backup.formats.checksummed import decode_checksummed
@@ -14,7 +14,7 @@ from balsad.balsadm.backup.formats.generations import policy_prefix
 from balsad.balsadm.backup.formats.manifest import FILE_NAME
 from balsad.balsadm.backup.formats.segment import FOLDER, Segment
 from balsad.balsadm.backup.verification.chains import check_segments, missing_segments
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import BackupDamaged, PartMissing, PartUnreadable
 
 _FORMAT: Final = 1
 """Of marks and policies."""
@@ -45,15 +45,11 @@ def _check_backup(
     try:
         try:
             archive.read(backup, identities, None, progress)
-        except Problem as problem:
-            if problem.id != "part-unreadable":
-                raise
+        except PartUnreadable:
             archive.read(backup, (), None, progress)  # It is for an earlier key. Its checksums need none.
         archive.check_contents(backup)
-    except Problem as problem:
-        if problem.id not in DAMAGED_BACKUP:
-            raise
-        if problem.id == "part-missing" and problem.facts["part"] in archive.damage.files:
+    except BackupDamaged as problem:
+        if isinstance(problem, PartMissing) and problem.facts["part"] in archive.damage.files:
             return []  # The operator has deleted a damaged file.
         has_expired = archive.target.get(f"{backup.name}/{FILE_NAME}") is None
         return [] if has_expired else [(problem.id, problem.facts)]

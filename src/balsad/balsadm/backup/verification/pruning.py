@@ -20,7 +20,7 @@ from balsad.balsadm.backup.catalog.segment_store import SegmentEncryptedError
 from balsad.balsadm.backup.catalog.store import remove_backups
 from balsad.balsadm.backup.formats.segment import Segment
 from balsad.balsadm.backup.restore_points.retention import expired_segments
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, TargetArchived
 from balsad.balsadm.output.progress import stage
 
 
@@ -80,7 +80,7 @@ def _check_replacements(
     later = [backup for backup in stored.backups if backup.name in successors and backup.name not in needed]
     for name, problem in _check_backups(archive, later, trusted).items():
         # A lifecycle rule archives by age, so the older backup is no better. The newest one has been read.
-        if problem.id != "target-archived":
+        if not isinstance(problem, TargetArchived):
             problems[name] = problem
     for name in (name for name in needed if needed[name]):
         from balsad.balsadm.backup.verification.chains import check_segments  # It imports the server's storage.

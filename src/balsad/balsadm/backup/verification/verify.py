@@ -14,7 +14,7 @@ from balsad.balsadm.backup.catalog.archive import FAILURE, VERIFIED_PREFIX, Arch
 from balsad.balsadm.backup.members.source import LiveHash
 from balsad.balsadm.backup.verification.drill import Drill, DrillResult
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import Problem, os_errors_as
+from balsad.balsadm.base.problem import TargetReadOnly, os_errors_as
 from balsad.balsadm.output.progress import stage
 
 SOURCE_FAULTS: Final = ("hash-differs", "member-behind")
@@ -66,8 +66,8 @@ def drill_backup(
         failures.append(("backup-verification-failed", {"name": backup.name}))
     try:
         record_verdict(archive, backup.name, verdict, None, "read back", now, failures)
-    except Problem as problem:
-        if on_read_only is None or problem.id not in ("target-not-writable", "target-not-permitted"):
+    except TargetReadOnly:
+        if on_read_only is None:
             raise
         on_read_only()
     return verdict, failures

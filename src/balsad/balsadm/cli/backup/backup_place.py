@@ -16,7 +16,7 @@ from balsad.balsadm.backup.coordination.claims import probe_target
 from balsad.balsadm.backup.formats.packing import can_decrypt
 from balsad.balsadm.backup.full.run import BackupOutcome
 from balsad.balsadm.backup.targets import is_same_target
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, TargetEmpty
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.config import cluster_file
@@ -68,9 +68,7 @@ def _check(context: Context) -> None:
     target, spool = archive.target, context.backups.spool(archive.target.url)
     try:
         target.check(is_new=spool.is_new)
-    except Problem as problem:
-        if problem.id != "target-empty":
-            raise
+    except TargetEmpty:
         spool.forget_used()  # Running this command confirms that an empty target is intended.
         context.output.find("empty-target-accepted", url=redact(target.url))
     if path := context.flag("identity"):

@@ -34,7 +34,7 @@ from balsad.balsadm.backup.schedule.job import JobKind
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire, remove_expired_backups
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import ClusterAmbiguous, Problem, TargetFull
 from balsad.balsadm.base.times import format_local_time, parse_duration
 from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines
@@ -121,9 +121,8 @@ def _take_backup(context: Context, archive: Archive, once_per_s: int, *, must_be
         outcome = ensure_backup(
             lambda own: BackupRun(source, archive, spool, own, progress).run(), archive, spool, options, progress
         )
-    except Problem as problem:
-        if problem.id == "target-full":
-            spool.set_target_full(is_full=True)
+    except TargetFull:
+        spool.set_target_full(is_full=True)
         raise
     spool.set_target_full(is_full=False)
     for member in sorted(source.outvoted):
@@ -349,7 +348,7 @@ def _as_warning(finding: Finding) -> Finding:
 
 
 def _own_history(context: Context, catalog: Catalog) -> ClusterHistory | None:
-    with ignored("several-clusters"):
+    with suppress(ClusterAmbiguous):
         return select_history(context.backups, catalog)
     return None
 

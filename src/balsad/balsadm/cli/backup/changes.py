@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import zip_longest
 
@@ -18,7 +19,7 @@ from balsad.balsadm.backup.restore_points.outcomes import (
     Request,
 )
 from balsad.balsadm.backup.restore_points.resolver import resolve
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import IdentityMissing, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.reporting import time_text
 from balsad.balsadm.history.sources import BackupSource, advising
@@ -105,7 +106,7 @@ def verify_latest(context: Context, archive: Archive, history: ClusterHistory, v
             chain = resolve(history, request).chain
             if not context.output.code and (chain.segments or chain.users_from or chain.base.name != verified.name):
                 with (
-                    ignored("no-identity", "changes-encrypted"),
+                    suppress(IdentityMissing),
                     BackupSource(context.sources, archive, history).built(request),
                 ):
                     pass

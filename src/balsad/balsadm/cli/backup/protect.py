@@ -34,7 +34,7 @@ from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.targets import is_same_target
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, WrongPassword
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cli.backup.protect_report import ProtectedTarget, Protection, protection_report, unprotected
 from balsad.balsadm.cli.monitoring import guard
@@ -186,9 +186,9 @@ def _log_in(context: Context) -> None:
     session, connection = context.session, context.session.connection
     try:
         session.cluster_id()
-    except Problem as problem:
+    except WrongPassword as problem:
         is_saved = connection.password and not context.given("password")
-        if problem.id != "wrong-password" or not is_saved:
+        if not is_saved:
             raise
         if not (context.given("user") or sys.stdin.isatty()):
             command = balsadm("protect", "--user", connection.user_name)

@@ -13,7 +13,7 @@ from balsad.balsadm.backup.formats.manifest import format_time
 from balsad.balsadm.backup.full.run import read_revisions
 from balsad.balsadm.backup.verification.drill import Drill
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import FAILED, Problem
+from balsad.balsadm.base.problem import FAILED, NotASnapshot, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapshot
@@ -23,7 +23,6 @@ from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import humanize_bytes
 
 _PAGE_BYTES_MIN = 512
-_DAMAGED = ("no-db-file", "snapshot-length", "snapshot-none-inside")
 
 
 def print_snapshots(context: Context, snapshots: Sequence[StoredSnapshot]) -> None:
@@ -70,9 +69,8 @@ def verify_snapshot(context: Context, name: str) -> None:
     ignore_backup_flags(context, name, uses_target=name not in context.args)
     try:
         _test_restore(context, name)
-    except Problem as problem:
-        if problem.id in _DAMAGED:
-            problem.code = FAILED  # The command line is right, and the check has found a fault.
+    except NotASnapshot as problem:
+        problem.code = FAILED  # The command line is right, and the check has found a fault.
         raise
 
 

@@ -16,7 +16,7 @@ from balsad.balsadm.backup.protection.health import assess, damage_findings
 from balsad.balsadm.backup.restore_points.outcomes import EmptiedClusterError
 from balsad.balsadm.backup.verification.verify import drill_backup
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, BackupMissing, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cli.backup import backup_place
 from balsad.balsadm.cli.backup.changes import print_timelines, verify_changes, verify_latest, verify_segments
@@ -42,8 +42,8 @@ def verify(context: Context) -> None:
         if not snapshot:
             _verify_backup(backup_place.holder_of(context, name), name)
             return
-    except Problem as problem:
-        if problem.id != "no-such-backup" or name != "latest" or not (snapshot := selected_snapshot(context, name)):
+    except BackupMissing:
+        if name != "latest" or not (snapshot := selected_snapshot(context, name)):
             raise
     verify_snapshot(context, snapshot)
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import FAILED, USAGE, unknown
+from balsad.balsadm.base.problem import FAILED, USAGE, Unreachable, unknown
 from balsad.balsadm.cli.diagnosis.health_report import (
     fault_headline,
     findings_report,
@@ -145,7 +145,9 @@ def report_failure(output: Output, report: Examination, findings: Sequence[Findi
     """Report that no endpoint responded; in JSON, as a symptom of the finding that explains the outage."""
     failure = report.failure
     assert failure is not None
-    text_id = "survey.rejected" if failure.id == "unreachable" and failure.code == USAGE else f"survey.{failure.id}"
+    text_id = (
+        "survey.rejected" if isinstance(failure, Unreachable) and failure.code == USAGE else f"survey.{failure.id}"
+    )
     if text_id not in output.text:
         output.fail(failure)
     else:  # the problem's own message sends other commands here

@@ -7,7 +7,7 @@ import sys
 from contextlib import suppress
 
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
 from balsad.balsadm.history import FileState, LiveState, State, Version, differences
@@ -93,7 +93,7 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
     """For a name that is no key. Returns False if no key below it is known to have been deleted."""
     assert isinstance(state, LiveState | FileState)
     when, output, found = context.flags.text("at"), context.output, []
-    with ignored("not-permitted"):
+    with suppress(NotPermitted):
         found = context.session.call(state.deletions(prefix, limit + 1))
         if not when:
             found = with_stored_deletions(context.sources, prefix, found, limit + 1, state.revision)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, ObjectsNotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history import State
@@ -21,8 +21,6 @@ from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.client.messages import KeyValue
 
 _NAMESPACE = "default"
-_NO_READ = ("not-permitted", "k8s-no-read")
-"""Problems that are ignored in supplementary lookups."""
 _SHOWN = 5
 
 
@@ -55,7 +53,7 @@ def ls(context: Context) -> None:
 def explain_empty_result(context: Context, state: State, namespace: str) -> None:
     """Why there are none, where a name on the command line can be the reason."""
     root = root_of(context)
-    with ignored(*_NO_READ):
+    with suppress(NotPermitted, ObjectsNotPermitted):
         spaces = context.session.call(state.keys(below(root, "namespaces")))
         if not spaces and not context.session.call(state.keys(below(root))):
             context.output.say("k8s.none-below", root=root)
@@ -109,9 +107,7 @@ def needs(prefix: bytes, *, writes: bool = False, to_find: str = "") -> Iterator
     """
     try:
         yield
-    except Problem as problem:
-        if problem.id != "not-permitted":
-            raise
+    except NotPermitted as problem:
         facts = {"user": problem.facts["user"], "prefix": shown(prefix), "quoted": quote(prefix)}
         if to_find:
             raise Problem("k8s-no-definitions", code=USAGE, kind=to_find, **facts) from problem
@@ -167,13 +163,13 @@ def of_kind(context: Context, state: State, kind: str, namespace: str = "") -> l
     if listed:
         return listed
     custom: dict[str, list[str]] = {}
-    with ignored(*_NO_READ) if directory else needs(below(root, DEFINITIONS), to_find=kind):
+    with suppress(NotPermitted, ObjectsNotPermitted) if directory else needs(below(root, DEFINITIONS), to_find=kind):
         custom = context.session.call(custom_kinds(state, root))
     for plural, _, group in (resource.partition(".") for resource in custom.get(kind.lower(), ())):
         listed += _in_directory(context, state, f"{group}/{plural}", namespace)
     if listed or kind.lower() in custom or is_own(kind):
         return listed
-    with ignored(*_NO_READ):
+    with suppress(NotPermitted, ObjectsNotPermitted):
         listed = context.session.call(objects(state, root=root, kind=kind))  # their definition may be gone
     if not listed:
         near = nearest(kind, custom)
@@ -195,7 +191,7 @@ def _in_directory(context: Context, state: State, directory: str, namespace: str
             listed = context.session.call(in_directory(state, directory, root=root, namespace=namespace))
         if listed:
             return listed
-        with ignored(*_NO_READ):
+        with suppress(NotPermitted, ObjectsNotPermitted):
             return context.session.call(in_directory(state, directory, root=root))
         return []
     with needs(below(root, directory)):
@@ -216,7 +212,7 @@ def find(context: Context, state: State, kind: str, name: str) -> tuple[Object, 
     listed = of_kind(context, state, kind, namespace)
     everywhere = [obj for obj in listed if obj.name == name]
     if not everywhere and any(obj.namespace == namespace for obj in listed):
-        with ignored(*_NO_READ):
+        with suppress(NotPermitted, ObjectsNotPermitted):
             everywhere = [obj for obj in of_kind(context, state, kind) if obj.name == name]
     matches = [obj for obj in everywhere if obj.namespace in ("", namespace)]
     if not matches:

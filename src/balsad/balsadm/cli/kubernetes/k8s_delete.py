@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.problem import PARTLY, USAGE, ObjectMissing, Problem
 from balsad.balsadm.cli.kubernetes.k8s import (
     common_directory,
     everything,
@@ -205,8 +205,8 @@ def choose(context: Context, state: State) -> Chosen:
     inside = _inside(context, state, parent_kind, name)
     try:
         about = find(context, state, kind, name)[0]
-    except Problem as problem:
-        if problem.id != "k8s-no-object" or not inside or parent_kind is not ParentKind.NAMESPACE:
+    except ObjectMissing:
+        if not inside or parent_kind is not ParentKind.NAMESPACE:
             raise
         # Objects may outlive their namespace if a controller created them during its deletion.
         about = Object(f"{root_of(context)}/{parent_kind}/{name}".encode(), NAMESPACE, "", name)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from itertools import groupby
 
-from balsad.balsadm.base.problem import PARTLY, USAGE, Problem, ignored
+from balsad.balsadm.base.problem import PARTLY, USAGE, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import (
     Source,
@@ -66,7 +67,7 @@ def undo(context: Context) -> None:
     with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
         layout, keys = ObjectLayout((root_of(context),)), [obj.key for obj in chosen.all]
-        with ignored("not-permitted"):  # the plan then says that it could not check the object
+        with suppress(NotPermitted):  # the plan then says that it could not check the object
             keys += context.session.call(missing_claims(context.session.client, old, layout, chosen.about.key))
         _restore_objects(context, old, keys, layout, source_at(context, when))
 

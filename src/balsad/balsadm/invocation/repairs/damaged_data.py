@@ -9,7 +9,7 @@ from typing import Final
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import balsadm, for_cluster
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
 from balsad.balsadm.history.log_entries import export_entries, operation_of, store_request, written_keys
 from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
@@ -35,9 +35,7 @@ def salvage_member(context: Context, host: HostWork, journal: Journal) -> tuple[
     host.fetch_data_dir(copy)
     try:
         result = salvage(copy, journal.path("work"), path)
-    except Problem as problem:
-        if problem.id != "does-not-restore":
-            raise
+    except DoesNotRestore as problem:
         reason = str(problem.facts["reason"]).replace(f"{copy}/", "")
         raise Problem("nothing-to-salvage", code=REFUSED, member=host.name, reason=reason) from problem
     _report(context, host.name, result)

@@ -16,7 +16,7 @@ from collections.abc import Sequence
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import chain
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, ProgramTooNew
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
@@ -165,8 +165,8 @@ class MemberPlanner:
         versions = [peer.status.version for peer in self._members if peer.is_alive and peer.status is not None]
         try:
             require_not_newer(reinspect(plan.host), [*versions, plan.upgraded_to])
-        except Problem as problem:
-            if problem.id == "program-too-new" and (commands := reinstall_commands(plan)):
+        except ProgramTooNew as problem:
+            if commands := reinstall_commands(plan):
                 problem.suggest(commands[0])
                 line = self._output.advice(chain(*commands))
                 self._output.add_note("member.reinstall", name=plan.member, command=line)

@@ -24,7 +24,7 @@ from typing import Final
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.journal import Journal
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -33,7 +33,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import storage_version
-from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, apply_whole_log, is_damage
+from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, apply_whole_log
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.client.messages import Member
 from balsad.errors import RequestError
@@ -123,7 +123,7 @@ class SourceVerifier:
             uncommitted = apply_whole_log(copy_dir, self.journal.path("work"), db)
         except Problem as problem:
             self._discard_copy()
-            if not is_damage(problem):
+            if not isinstance(problem, DoesNotRestore):
                 raise
             raise _DamagedError(str(problem.facts["reason"]).replace(f"{copy_dir}/", "")) from problem
 
@@ -141,7 +141,7 @@ class SourceVerifier:
         """Verify a snapshot from any of the member's URLs. Returns None if it does not run, or sends no valid one."""
         member = next(member for member in self.known.members if member.name == log.name)
         for url in member.client_urls:
-            with suppress(RequestError), ignored("does-not-restore"):  # after either failure, try the next URL
+            with suppress(RequestError, DoesNotRestore):  # after either failure, try the next URL
                 status = self.cluster.at(url, lambda client: client.maintenance.status(timeout=self.cluster.timeout_s))
                 if status.header.cluster_id == log.cluster_id:
                     sender = MemberStatus(Member(name=log.name), endpoint=url, status=status)

@@ -16,7 +16,7 @@ import os
 from dataclasses import replace
 from functools import partial
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import DoesNotRestore, Problem
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host_script import archive_name
@@ -31,7 +31,6 @@ from balsad.balsadm.operations.recover.survivors import (
     SNAPSHOT,
     apply_whole_log,
     choose_survivor,
-    is_damage,
     survey,
 )
 
@@ -95,6 +94,6 @@ def _make(rebuild: Operation[ClusterPlan]) -> ClusterPlan:
 
 def _fail_if_damaged(rebuild: Operation[ClusterPlan], problem: Problem) -> None:
     """End the operation if the copy does not restore. Resuming would not help, and no data has been replaced."""
-    if is_damage(problem):
+    if isinstance(problem, DoesNotRestore):
         broken = Problem("source-broken", member=rebuild.plan.survivor, reason=problem.facts["reason"])
         raise rebuild.fail(broken) from problem

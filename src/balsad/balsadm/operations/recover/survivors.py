@@ -84,11 +84,6 @@ def apply_whole_log(data_dir: str, scratch: str, path: str) -> int:
     return salvage_all(data_dir, scratch, path).uncommitted
 
 
-def is_damage(problem: Problem) -> bool:
-    """Whether the data itself does not restore, as opposed to a failure of a host or of this machine."""
-    return problem.id == "does-not-restore"
-
-
 def commit_whole_log(disk: Disk, wal_dir: str) -> int:
     """Move a log's commit index to its last entry, so that a start applies them all. Returns by how much it moved."""
     snapshots = valid_snapshot_entries(disk, wal_dir)

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 
 from balsad.balsadm.base.journal import END, FILE, PLAN, Journal
-from balsad.balsadm.base.problem import REFUSED, Problem, ignored
+from balsad.balsadm.base.problem import REFUSED, JournalDamaged, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.hosts.model.release import series_of
-from balsad.balsadm.operations.engine.steps import plan_of
+from balsad.balsadm.operations.engine.steps import UnreadablePlanError, plan_of
 from balsad.balsadm.operations.upgrade.plan import KIND, LAST_STEP, Action, Switch, UpgradePlan
 
 
@@ -74,7 +75,7 @@ def held_switch(records: list[Record], versions: Mapping[str, str]) -> Switch | 
 
 def upgraded_to(cluster: str, member: str) -> str:
     """The version to which the last upgrade has switched a member; empty if this machine has no such record."""
-    with ignored("journal-damaged", "repair-of-earlier"):
+    with suppress(JournalDamaged, UnreadablePlanError):
         for upgrade in upgrades_in_effect(read_records(cluster))[-1:]:
             if any(switch.name == member for record in upgrade for switch in record.plan.switches):
                 return upgrade[-1].plan.release.version

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import DataOffVolume, FilesDeleted, OnlyOtherMembers, Problem, SettingsUnreadable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -33,7 +33,7 @@ from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
-from balsad.balsadm.survey.host_visits.installation_search import ONLY_OTHER_MEMBERS, find_installation
+from balsad.balsadm.survey.host_visits.installation_search import find_installation
 from balsad.balsadm.survey.host_visits.logged_errors import (
     is_about_client_certificate,
     with_logged_error,
@@ -58,12 +58,6 @@ from balsad.balsadm.survey.readings.host import (
     Obstacle,
 )
 from balsad.balsadm.texts import Texts
-
-# The IDs of the problems from `hosts/` that a visit turns into evidence.
-_DATA_OFF_VOLUME: Final = "data-off-volume"
-"""A static pod's data directory is on no hostPath volume."""
-_UNREADABLE_SETTINGS: Final = ("config-file-missing", "config-file-unparsable")
-_FILES_DELETED: Final = "files-deleted"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,11 +117,11 @@ class HostExaminer:
             diagnosis = self._read_log(installation)
 
         evidence = evidence_of_failure(self.texts, host, problem)
-        lacks_settings = evidence.access is HostAccess.BLANK or problem.id == ONLY_OTHER_MEMBERS
-        if problem.id == _DATA_OFF_VOLUME:  # also if it serves: its data ends with its container
+        lacks_settings = evidence.access is HostAccess.BLANK or isinstance(problem, OnlyOtherMembers)
+        if isinstance(problem, DataOffVolume):  # also if it serves: its data ends with its container
             obstacle = Obstacle(id=problem.id, command=str(problem.facts["command"]), facts=problem.facts)
             evidence = replace(evidence, obstacle=obstacle)
-        elif problem.id in _UNREADABLE_SETTINGS and not member.health.is_serving:
+        elif isinstance(problem, SettingsUnreadable) and not member.health.is_serving:
             obstacle = obstacles.setting_obstacle(evidence.reason, evidence.command)
             evidence = replace(evidence, obstacle=obstacle)
         elif member.health is Health.UNSTARTED and evidence.access is HostAccess.UNCLEAR and not host.pod:
@@ -265,8 +259,6 @@ def _find_deleted_file(installation: Installation) -> str:
     """Return the path of the db file or WAL that was deleted under a running member; empty if both exist."""
     try:
         require_intact_files(installation)
-    except Problem as problem:
-        if problem.id != _FILES_DELETED:
-            raise
+    except FilesDeleted as problem:
         return str(problem.facts["path"])
     return ""

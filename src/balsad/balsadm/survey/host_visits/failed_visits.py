@@ -44,7 +44,7 @@ def evidence_of_failure(texts: Texts, host: MemberHost, problem: Problem) -> Hos
 
     # A loopback address may be a tunnel, so finding no etcd on this machine proves nothing.
     is_its_host = bool(host.ssh) or not all(is_loopback(hostname_of(url)) for url in host.peer_urls)
-    if isinstance(problem, NotInstalled) and problem.id == "no-data-dir" and is_its_host:
+    if isinstance(problem, NotInstalled) and is_its_host:
         return HostEvidence(access=HostAccess.BLANK, host=host.place)
 
     # Only the table of situations advises balsadm's own commands.

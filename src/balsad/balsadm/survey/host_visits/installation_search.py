@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import hostname_of
@@ -23,8 +23,6 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 
 _THIS_MACHINE: Final = "127.0.0.1"
-ONLY_OTHER_MEMBERS: Final = "data-of-others"
-"""The ID of the problem that a host has settings for etcd, but only those of other members."""
 
 
 def find_installation(
@@ -57,7 +55,7 @@ def possible_new_hosts(member: MemberFacts, problem: Problem, facts: Facts) -> l
     """List the addresses at which to look for a member that was not found at its own."""
     if isinstance(problem, HostUnreachable):
         return [_THIS_MACHINE]
-    if problem.id != ONLY_OTHER_MEMBERS:
+    if not isinstance(problem, OnlyOtherMembers):
         return []
     # Another member's host has its address, so the hosts may have exchanged addresses.
     silent = [other for other in facts.members if not other.responds and other.peer_urls]

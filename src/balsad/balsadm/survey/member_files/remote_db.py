@@ -7,7 +7,7 @@ import struct
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import SystemFailure
 from balsad.balsadm.hosts.files import file_size, read_blocks, read_error
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
@@ -28,7 +28,7 @@ _REVISION_MAX: Final = 1 << 53
 """Pages have no checksums. A higher number is damage, and a cluster that continued from it could overflow."""
 
 
-class UnreadableDb(Problem):
+class UnreadableDb(SystemFailure):
     """The host works, but the file has invalid content, or the operating system does not return it."""
 
     def __init__(self, path: str, reason: str) -> None:

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Any, Final, NamedTuple, TypeVar, cast
 
-from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.base.problem import REFUSED, DoesNotRestore, Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
@@ -136,8 +136,7 @@ def _salvage_keys(data_dir: str, name: str, last_index: int = WHOLE_LOG) -> Salv
         path = os.path.join(scratch, "db")
         try:
             result = salvage(data_dir, os.path.join(scratch, "work"), path, is_source=False, last_index=last_index)
-        except Problem as problem:
-            if problem.id == "does-not-restore":
-                problem.facts.update(member=name, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", ""))
+        except DoesNotRestore as problem:
+            problem.facts.update(member=name, reason=str(problem.facts["reason"]).replace(f"{data_dir}/", ""))
             raise
         return SalvagedKeys(read_file_keys(path), result)
