@@ -78,7 +78,9 @@ class Renderer:
             words = paragraph.lstrip(" ")
             margin = prefix + " " * (len(paragraph) - len(words))
             lines = [words]
-            if self.cells is not None and not paragraph.startswith(COMMAND_INDENT):
+            if paragraph.startswith(COMMAND_INDENT):
+                margin = margin.removeprefix(_INDENT) if prefix.isspace() else margin  # in line with the remedies
+            elif self.cells is not None:
                 lines = wrap(words, self.cells - len(margin), whole=_CODE)
             for line in lines:
                 yield self._paint(margin + line, color)

@@ -203,3 +203,10 @@ def test_facts_are_never_taken_for_advice_or_commands():
 
     assert name in statement_of(message) and "cluster add" not in statement_of(message)
     assert terminal_form(message).splitlines()[1:] == [f"    balsadm cluster add '{name}'"]
+
+
+def test_no_advice_spells_a_balsadm_command_as_a_string():
+    """A string is printed as it is, so it would act on the default cluster."""
+    spelled = re.compile(r'(?:(?:remedy|otherwise) ?= ?|suggest\(|NextStep.*, )(?:f?"balsadm |command_line\("balsadm")')
+
+    assert [path for path in Path(package.__file__).parent.rglob("*.py") if spelled.search(path.read_text())] == []

@@ -13,6 +13,7 @@ import pytest
 from balsad import balsadm
 from balsad.balsadm.commands import declared
 from balsad.balsadm.texts import en, zh
+from balsad.balsadm.texts.commands import NEXT_COMMANDS
 
 FLAGS = {name: {"help", *command.merged_flags.flags} for name, command in declared().items()}
 REBUILDS = ("recover", "recover quorum", "recover reset", "recover data", "restore")
@@ -71,6 +72,13 @@ def modules_of(text_id):
     return [module for module, source in sources().items() if name in source and re.search(pattern, source)]
 
 
+def with_commands(text_id, text):
+    commands = NEXT_COMMANDS.get(text_id.removeprefix("problem."), ())
+    for field, command in zip(("{next}", "{other_next}"), commands, strict=False):
+        text = text.replace(field, str(command))
+    return text
+
+
 def loose_flags(text):
     """balsadm's flags in a text, without those of a command that it names."""
     named = [name for name in FLAGS if re.search(rf"balsadm (-C \S+ )?{name}\b|`{name}`", text)]
@@ -93,7 +101,7 @@ def faults(texts):
         for text_id, text in texts.items()
         if "--" in text and not text_id.startswith(NOT_MESSAGES)
         if text_id.removeprefix("problem.") not in ABOUT_A_GIVEN_FLAG
-        for flag in sorted(loose_flags(text))
+        for flag in sorted(loose_flags(with_commands(text_id, text)))
         for module in modules_of(text_id)
         if (commands := rejecting(module, flag))
         if commands != ["restore"] or text_id.removeprefix("problem.") not in ABOUT_SURVIVORS

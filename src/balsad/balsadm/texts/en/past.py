@@ -75,7 +75,7 @@ TEXTS: Final[dict[str, str]] = {
     "past.deletions-next": "To return to the state before the largest deletion, at revision {revision}: {command}",
     "column.deleted-keys": "deleted keys",
     "past.differences": "added: {added}, changed: {changed}, deleted: {deleted}",
-    "problem.rollback-when": "--to is required: balsadm rollback {quoted} --to REVISION. ¶To list the versions: {next}",
+    "problem.rollback-when": "--to is required: `balsadm rollback {quoted} --to REVISION`. ¶To list the versions: {next}",
     "problem.no-key-but-prefix": "Key {key} does not exist, but {count} keys have this prefix. To select them, pass --prefix",
     "problem.diff-since": "--from is required: $ balsadm diff {quoted} --from REVISION (or 2h, 2026-12-18T15:00, backup:latest, file:PATH)",
     "problem.empty-key": "The key must not be empty. ¶To list all keys: {next}",

@@ -75,7 +75,7 @@ TEXTS: Final[dict[str, str]] = {
     "past.deletions-next": "回到最大的一次删除（修订版本 {revision}）之前的状态：{command}",
     "column.deleted-keys": "删除的键数",
     "past.differences": "新增：{added}，修改：{changed}，删除：{deleted}",
-    "problem.rollback-when": "必须指定 --to：balsadm rollback {quoted} --to REVISION。¶列出各版本：{next}",
+    "problem.rollback-when": "必须指定 --to：`balsadm rollback {quoted} --to REVISION`。¶列出各版本：{next}",
     "problem.no-key-but-prefix": "不存在键 {key}，但有 {count} 个键以它为前缀。要选中这些键，请指定 --prefix",
     "problem.diff-since": "必须指定 --from：$ balsadm diff {quoted} --from REVISION（也可以是 2h、2026-12-18T15:00、backup:latest、file:PATH）",
     "problem.empty-key": "键不能为空。¶列出所有键：{next}",
