@@ -31,7 +31,6 @@ from balsad.balsadm.backup.targets import objects
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.backup.verification import chains, verify
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.cli.backup import protect
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import BACKUPS, CHECKS
 from balsad.balsadm.guard import daemon, history
@@ -115,7 +114,7 @@ def _simulate(directory: Path, environ: dict[str, str], systemctl: Callable[...,
     generations._REREAD_S = 3.0
     claims.RENEW_S, claims.SILENCE_S, claims._POLL_S = 1.5, 6.0, 0.3
     installation._POLL_S = continuous._POLL_S = 0.25
-    daemon._RELOAD_S, daemon.record_samples, protect.ENCRYPTION_CHECK_S = 0.3, lambda *_: None, 1
+    daemon._RELOAD_S, daemon.record_samples = 0.3, lambda *_: None
 
 
 def _command(directory: Path, environ: dict[str, str], arguments: list[str], typed: str, pipe: Connection) -> None:
