@@ -160,7 +160,8 @@ def _check_repairable(
 
 def _finding(name: str, problem: Problem, output: Reporter) -> Finding:
     """Convert a repair's refusal to a finding, with the refusal's command as the remedy."""
-    reason = output.text(f"problem.{problem.id}", **problem.facts)
-    remedy = str(problem.facts.get("command", ""))
-    fields = {"problem": problem.id, "reason": reason.removesuffix(remedy).rstrip()}
+    text_id = f"problem.{problem.id}"
+    facts = problem.facts | {"command": ""} if output.text.ends_with(text_id, "command") else problem.facts
+    fields = {"problem": problem.id, "reason": output.text(text_id, **facts).rstrip()}
+    remedy = problem.commands.get("command", str(problem.facts.get("command", "")))
     return Finding(id="repair-blocked", about=name, remedy=remedy, facts=fields)

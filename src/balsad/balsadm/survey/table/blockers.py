@@ -18,6 +18,7 @@ from dataclasses import replace
 from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm, chain
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.model.host import place_of
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.actions import (
     RecoverMember,
@@ -56,26 +57,26 @@ def skipping_members(case: Case) -> Iterator[Situation]:
     """
     members = [member for member in case.facts.members if member.host.skips_entries]
     if members:
-        command = on_each_host(member.host.stop_command for member in members)
+        command = on_each_host((member, member.host.stop_command) for member in members)
         yield Situation(SituationId.SKIPS_WRITES, names_of(members), command, otherwise=RECOVER)
 
 
 def host_obstacles(case: Case, only: str | None = None) -> Iterator[Situation]:
     """Yield one situation for each kind of obstacle, with the commands for all its hosts. `only` selects one kind."""
-    commands_by_kind: dict[str, dict[str, Advice]] = {}
+    commands_by_kind: dict[str, dict[str, tuple[MemberFacts, Advice]]] = {}
     for member in case.having(Condition.BLOCKED):
         obstacle = member.host.obstacle
         assert obstacle is not None  # that is what BLOCKED means
         if only is None or obstacle.id == only:
-            commands_by_kind.setdefault(obstacle.id, {})[member.name] = obstacle.command
+            commands_by_kind.setdefault(obstacle.id, {})[member.name] = member, obstacle.command
     for by_member in commands_by_kind.values():
         yield Situation(SituationId.BLOCKED, tuple(by_member), on_each_host(by_member.values()), otherwise=RECOVER)
 
 
-def on_each_host(commands: Iterable[Advice]) -> Advice:
+def on_each_host(commands: Iterable[tuple[MemberFacts, Advice]]) -> Advice:
     """Join commands into one line that begins with the command for this machine."""
-    distinct = dict.fromkeys(command for command in commands if command)
-    return chain(*sorted(distinct, key=lambda line: str(line).startswith(("ssh ", "sudo ssh "))), separator="; ")
+    ordered = sorted(commands, key=lambda pair: pair[0].host.host != place_of(""))
+    return chain(*dict.fromkeys(command for _, command in ordered), separator="; ")
 
 
 # ---- certificates

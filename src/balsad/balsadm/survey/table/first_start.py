@@ -56,7 +56,7 @@ def _wrong_settings(members: Sequence[MemberFacts]) -> Situation | None:
 
     started = [member for member in members if member not in without_log]
     if len({member.host.position.cluster_id for member in started if member.host.position}) > 1:
-        resets = on_each_host(_settings(member).reset_command for member in started)
+        resets = on_each_host((member, _settings(member).reset_command) for member in started)
         return _situation("outdated", started, f"{resets}; {_start(members)}" if resets else "")
     return None
 
@@ -79,7 +79,7 @@ def _places(members: Sequence[MemberFacts], name: str) -> str:
 
 
 def _start(members: Sequence[MemberFacts]) -> str:
-    return str(on_each_host(_settings(member).start_command for member in members))
+    return str(on_each_host((member, _settings(member).start_command) for member in members))
 
 
 def _situation(cause: str, members: Sequence[MemberFacts], command: Advice, **facts: object) -> Situation:
