@@ -75,7 +75,7 @@ def test_undo(screen):
     shown.show(reports.outcome_report(LAYOUT, outcome, Note("k8s.undone", {"count": 100}))).check()
 
 
-@pytest.mark.parametrize("others", [[], [b"/jobs/6"], keys("/tasks/", 4)])
+@pytest.mark.parametrize("others", [[], [b"/tasks/6"], keys("/tasks/", 4)])
 def test_the_advice_for_one_deleted_key_matches_no_other_key(others):
     steps = reports.merge_report(LAYOUT, replace(PLAN, absent=[b"/jobs/5", *others]), SOURCE).next_steps
 

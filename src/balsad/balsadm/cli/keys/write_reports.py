@@ -223,12 +223,12 @@ def merge_report(layout: ObjectLayout, plan: MergePlan, source: Source) -> Repor
 
 
 def _restore_absent(keys: Sequence[bytes], source: Source) -> list[NextStep]:
-    """Name a key where that takes few commands: the prefix /jobs/5 would also set /jobs/50 back."""
+    """One command for each group. A single key is named: the prefix /jobs/5 would also set /jobs/50 back."""
     named: list[NextCommand] = []
     prefixes = []
     for group in _few_groups(keys):
-        if (len(group) == 1 or len(keys) <= _EXAMPLES_MAX) and all(map(source.can_select, group)):
-            named += map(source.take_value, group)
+        if len(group) == 1 and source.can_select(group[0]):
+            named.append(source.take_value(group[0]))
         else:
             prefixes.append(source.restore_prefix(common_start(group)))
     return [*_steps(Note("merge.restore-key", {}), named), *_steps(Note("merge.restore-absent", {}), prefixes)]
