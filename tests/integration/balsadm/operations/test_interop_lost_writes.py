@@ -504,3 +504,15 @@ def test_a_divergent_member_whose_keys_cannot_be_read_may_lose_writes(cluster, m
     plan = run(f"recover member {odd.name} --dry-run")["result"]
 
     assert plan["lost_writes"]["unexamined"] == [odd.name], plan
+
+
+def test_an_unreadable_db_file_beside_a_purged_log_does_not_rule_out_a_loss(cluster):
+    cluster.begin_anew("--snapshot-count=10")
+    write_keys(cluster[2], "orders", 30)
+    reinstall_without_m3(cluster, "--snapshot-count=10")
+    write_keys(cluster[0], "later", 40)
+    with (cluster[2].data_dir / "member/snap/db").open("r+b") as file:
+        file.write(bytes(8192))
+
+    assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] != "none"
+    assert run("recover member m3 --dry-run")["result"]["lost_writes"]["state"] != "none"

@@ -133,7 +133,9 @@ class DataPosition:
 
     @property
     def has_writes(self) -> bool:
-        return bool(self.writes) or self.has_applied_writes
+        """Whether it has any, or may have: those that the log has dropped are hidden in a damaged db file."""
+        may_hide_writes = bool(self.db_reason) and self.begins > 0
+        return bool(self.writes) or self.has_applied_writes or may_hide_writes
 
     @property
     def last_write(self) -> tuple[int, int]:

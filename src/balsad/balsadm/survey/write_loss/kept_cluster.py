@@ -25,7 +25,7 @@ class KeptCluster(Kept):
     has another cluster ID                              DIFFERENT
     has committed or applied more than the cluster      DIFFERENT
     has removed a member of the cluster                 DIFFERENT
-    has no keys, and no sample differs                  SAME
+    has no readable keys                                SAME
     anything else                                       by the samples
 
     A member of the cluster's history loses nothing.
@@ -64,7 +64,7 @@ class KeptCluster(Kept):
             return False
         log = self.read_log()
         match = Match.UNKNOWN if log is None else compare_logs(log, position)
-        if not position.has_db and position.begins > 0:  # it has no data, because its log cannot be applied
+        if not position.has_db and not position.db_reason and position.begins > 0:  # its log cannot be applied
             return match is not Match.DIFFERENT
         return match is Match.SAME and not position.is_log_truncated
 
@@ -73,10 +73,7 @@ class KeptCluster(Kept):
             return Match.UNKNOWN if position.is_reported else Match.SAME
         if self._contradicts_cluster(position):
             return Match.DIFFERENT
-        is_empty = position.revision <= 1
-        if is_empty and self.samples is Match.UNKNOWN:
-            return Match.SAME
-        return self.samples
+        return self.samples if position.revision > 1 else Match.SAME
 
     def _contradicts_cluster(self, position: DataPosition) -> bool:
         """Whether one of the table's three DIFFERENT rows applies."""
