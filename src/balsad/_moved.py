@@ -414,7 +414,7 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
             "KeptCluster": "survey.write_loss.kept_cluster:KeptCluster",
             **{
                 name: f"survey.write_loss.snapshot_mark:{name}"
-                for name in ("SnapshotMark", "LastRow", "continues_snapshot", "compare_auth", "compare_leases")
+                for name in ("SnapshotMark", "compare_auth", "compare_leases")
             },
         },
         "operations.recover.new_data": {

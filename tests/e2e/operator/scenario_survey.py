@@ -313,27 +313,9 @@ def wal_dir_without_the_log(stage):
     assert f"{MEMBER}/wal" in stage.stops_at("blocked", 3)
 
 
-@scene(size=3)
-def restored_apart(stage):
-    """Without --initial-cluster, the hosts become three clusters with the same IDs."""
-    saved = stage.oracle.snapshot()
-    for host in stage.hosts:
-        host.erase_data()
-    for host in stage.hosts:
-        host.path("/opt/saved.db").write_bytes(saved)
-        host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")))
-        host.path("/srv/restored/member").rename(host.path(MEMBER))
-        host.start()
-    stage.write("first", 0)
-    stage.oracle.call(stage.hosts[1].address, "kv/put", key=encode("apart"))
-    assert stage.stops_at("two-histories", 3) == "recover --from m2"
-    stage.recover("--from m2", steps=["recover reset"])
-    assert all(stage.has("apart", host.address) for host in stage.hosts)
-
-
 @scene()
 def restored_under_load(stage):
-    """Heartbeats and compactions hide no lost key, and a choice holds on every machine."""
+    """Heartbeats and compactions hide no lost key, and a choice holds on every machine and after a rebuild."""
     (host,) = stage.hosts
     stage.beat(3)
     saved = stage.oracle.snapshot()
@@ -351,6 +333,7 @@ def restored_under_load(stage):
     ]
     assert lost["members"][0]["first_revision"] == 2
     stage.recover("--from m1", steps=[""])
+    stage.run("recover reset --yes")
     stage.operator.log_in(["m1"])
     stage.recover(steps=[])
     assert "copy.settled" in stage.messages
@@ -389,6 +372,32 @@ def rebuilt_beside_other_files(stage):
     assert [copy["name"] for copy in stage.run("recover", 1)["result"]["copies"]] == ["m1", f"m1:{MEMBER}.old"]
     stage.run(f"recover --from {host.path('/opt/saved.db')} --yes")
     assert {"copy.given-up", "copy.merge"} <= stage.messages
+
+
+@scene(size=3)
+def restored_apart(stage):
+    """Without --initial-cluster, there are three clusters with the same IDs. An old directory has a key of its own."""
+    saved = stage.oracle.snapshot()
+    stage.write("orders/old", 5)
+    for host in stage.hosts:
+        host.stop()
+    shutil.copytree(stage.hosts[0].path(MEMBER), stage.hosts[0].path("/opt/earlier"))
+    for host in stage.hosts:
+        host.erase_data()
+    for host in stage.hosts:
+        host.path("/opt/saved.db").write_bytes(saved)
+        host.restore_snapshot(str(host.path("/opt/saved.db")), str(host.path("/srv/restored")))
+        host.path("/srv/restored/member").rename(host.path(MEMBER))
+        host.start()
+    stage.write("first", 0)
+    stage.oracle.call(stage.hosts[1].address, "kv/put", key=encode("apart"))
+    assert stage.stops_at("two-histories", 3) == "recover --from m2"
+    stage.hosts[0].path("/opt/earlier").rename(stage.hosts[0].path(f"{MEMBER}.old"))
+    output = stage.run("recover --from m2 --yes")
+    assert [step["command"].split()[2] for step in output["result"]["steps"]] == ["reset"]
+    assert {"copy.given-up", "copy.merge"} <= stage.messages
+    stage.run(f"restore m1:{MEMBER}.old --merge --yes")
+    assert all(stage.has(key, host.address) for key in ("orders/old", "apart") for host in stage.hosts)
 
 
 @scene(size=3)

@@ -1,7 +1,7 @@
 """Since when a member has had its data, and which other copies were given up for it. All functions raise Problem.
 
     DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041,
-                                      "source_revision": 41, "marks": ["57-61"]}
+                                      "source_revision": 41, "marks": ["57-61"], "earlier_marks": ["30-34"]}
 
 The record is part of the data, so every machine sees it, and it lapses when the data is replaced. etcd ignores it.
 """
@@ -33,6 +33,8 @@ class SettledRecord:
     """The revision of that rebuild's source. A record without it gives up every copy below `rebuilt_at`."""
     marks: tuple[str, ...] = ()
     """Of the copies that the operator has declined or merged."""
+    earlier_marks: tuple[str, ...] = ()
+    """The marks of the data that the rebuild has replaced. They may include that of its source."""
 
     def encode(self) -> bytes:
         return json.dumps({"format": _FORMAT, **to_plain(self)}).encode()
@@ -56,7 +58,6 @@ class DataOrigin:
     is_restored: bool = False
     """Whether the data still shows that it was made from a snapshot."""
     record: SettledRecord | None = None
-    has_unreadable_record: bool = False
 
 
 def read_origin(host: MemberHost) -> DataOrigin | None:
@@ -67,12 +68,11 @@ def read_origin(host: MemberHost) -> DataOrigin | None:
 
 def parse_origin(output: str) -> DataOrigin | None:
     times: dict[str, list[float]] = defaultdict(list)
-    record, has_unreadable_record = None, False
+    record = None
     for line in output.split("\n"):
         kind, _, value = line.partition(" ")
         if kind == "record":
             record = parse_record(value)
-            has_unreadable_record = record is None
         elif value.isdecimal() and int(value):  # for an unknown birth time, `stat` prints 0, ? or W
             times[kind].append(float(value))
     if not times["modified"]:
@@ -83,8 +83,15 @@ def parse_origin(output: str) -> DataOrigin | None:
         started_at=max([created_at, *times["changed"]]),
         is_restored=bool(times["restored"]),
         record=record,
-        has_unreadable_record=has_unreadable_record,
     )
+
+
+def read_marks(host: MemberHost) -> tuple[str, ...]:
+    """List the copies that were given up for a member's data. No copies are searched for beside a pod's."""
+    origin = None if host.pod else read_origin(host)
+    if origin is None or origin.record is None:
+        return ()
+    return origin.record.marks + origin.record.earlier_marks
 
 
 def write_record(host: MemberHost, record: SettledRecord) -> None:

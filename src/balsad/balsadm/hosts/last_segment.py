@@ -1,11 +1,10 @@
-"""Transfers the last segment of a WAL, or its last records, without the zeros at its end.
+"""Transfers the last segment of a WAL without the zeros at its end.
 
 A member allocates 64 MB for each segment in advance. Those blocks are not holes, so `tar --sparse` sends them all.
 """
 
 from __future__ import annotations
 
-import io
 import os
 import re
 import shutil
@@ -21,19 +20,6 @@ from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "last_segment.sh")
 _SEGMENT_NAME: Final = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
-_END_BLOCK_BYTES: Final = 64 << 10
-_END_BLOCKS: Final = 16
-
-
-def read_used_end(machine: Machine, wal_dir: str) -> bytes | None:
-    """Read about the last MiB of records, from a multiple of 8 bytes. None without a segment. Raises Problem."""
-    name = machine.run(_SCRIPT.call("name_last_segment", wal_dir))
-    if not _SEGMENT_NAME.fullmatch(name):
-        return None
-    received = io.BytesIO()
-    command = _SCRIPT.call("print_used_end", f"{wal_dir}/{name}", _END_BLOCK_BYTES, _END_BLOCKS)
-    machine.run(command, consume=lambda stream: shutil.copyfileobj(stream, received))
-    return received.getvalue()
 
 
 @contextmanager

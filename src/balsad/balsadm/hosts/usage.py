@@ -273,8 +273,3 @@ def snapshot_has_v2_keys(host: MemberHost, member_dir: str) -> bool:
 def may_have_v2_keys(host: MemberHost) -> bool:
     """A search of the member's files that copies nothing. It can mistake a value for such a key."""
     return bool(machine_of(host).run(_SCRIPT.call("find_v2_traces", f"{host.data_dir}/member", _wal_dir(host))))
-
-
-def directory_may_have_v2_keys(host: MemberHost, member_dir: str) -> bool:
-    """Like `may_have_v2_keys`, for an old `member` directory on the member's host."""
-    return bool(machine_of(host).run(_SCRIPT.call("find_v2_traces", member_dir, f"{member_dir}/wal")))

@@ -97,7 +97,11 @@ def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
         LocalChoice(at=time.time(), revision=revision, until=max(times, default=None), marks=marks),
     )
     record = SettledRecord(
-        revision=revision, rebuilt_at=choices.rebuilt_at, source_revision=choices.source_revision, marks=marks
+        revision=revision,
+        rebuilt_at=choices.rebuilt_at,
+        source_revision=choices.source_revision,
+        marks=marks,
+        earlier_marks=tuple(sorted(choices.earlier_marks)),
     )
     for host in current.hosts:
         try:

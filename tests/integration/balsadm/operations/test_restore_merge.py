@@ -17,7 +17,7 @@ from balsad.errors import RequestError
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.hosts.ssh_hosts import HOST, ssh_hosts
-from tests.kit.waiting import TIMEOUT_S, wait_for_success
+from tests.kit.waiting import TIMEOUT_S, wait_for_success, wait_until
 
 pytestmark = pytest.mark.long
 DEFINITION = "/registry/apiextensions.k8s.io/customresourcedefinitions/widgets.example.com"
@@ -146,6 +146,15 @@ def swap_data(cluster, *, aside, back):
     cluster.wait()
 
 
+def date_before_a_restart(cluster, paths):
+    """The files become younger than the member's data, which is no sign of a restore. Hosts report whole seconds."""
+    second = int(time.time())
+    wait_until(lambda: time.time() > second + 1.1, "the next second")
+    for path in paths:
+        os.utime(path)
+    copy_data(cluster)
+
+
 def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history_on_any_machine(tmp_path, monkeypatch):
     async def write_and_fail(client, steps):
         await write_steps(client, steps)
@@ -186,7 +195,7 @@ def test_each_abandoned_history_is_reported_until_it_is_merged(tmp_path, monkeyp
         write_and_compact("/start", 1)
         copy_data(cluster, tmp_path / "first", tmp_path / "second")
         write_and_compact("/a", 40)
-        with monkeypatch.context() as patch:  # the copies of its own past need no transfer
+        with monkeypatch.context() as patch:  # safety copies since the last start need no transfer
             patch.setattr(reading, "with_log", lambda read: pytest.fail(f"{read.copy.name} is transferred"))
             for name in ("first", "second"):
                 os.utime(tmp_path / name / "member/snap/db", (time.time() + 2,) * 2)  # hosts report whole seconds
@@ -235,8 +244,7 @@ def test_a_key_that_is_only_in_the_wal_of_a_replaced_directory_is_found_and_merg
         shutil.copyfile(tmp_path / "last-commit/member/snap/db", old / "snap/db")  # as after a crash
         shutil.rmtree(tmp_path / "last-commit")
         DAMAGE[damage](old)
-        for path in old.rglob("*"):  # hosts report whole seconds, and the file times must give no sign
-            os.utime(path, (time.time() + 2,) * 2)
+        date_before_a_restart(cluster, old.rglob("*"))
         with connected(cluster) as client:
             revisions = [client.kv.put(key, "newer").header.revision for key in ("ready", "/heartbeat") * 30]
             client.kv.compact(revisions[-1], physical=True)
@@ -257,8 +265,7 @@ def test_damaged_copies_of_the_clusters_past_are_named_without_an_alarm(tmp_path
             shutil.rmtree(tmp_path / name / "member/wal")
         for name in ("no-db", "neither"):
             os.truncate(tmp_path / name / "member/snap/db", 0)
-        for path in tmp_path.glob("n*/member/*/*"):  # hosts report whole seconds
-            os.utime(path, (time.time() + 2,) * 2)
+        date_before_a_restart(cluster, tmp_path.glob("n*/member/*/*"))
         with connected(cluster) as client:
             client.kv.delete("/jobs/1")
             client.kv.compact(client.kv.put("/heartbeat", "2").header.revision, physical=True)

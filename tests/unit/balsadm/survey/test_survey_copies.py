@@ -11,7 +11,8 @@ from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, SettledRecord, parse_origin, parse_record
 from balsad.balsadm.hosts.stored_copies import HostListing, StoredFile
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
-from balsad.balsadm.survey.copies.host_files import is_from_repair, is_placed_by_repair, worth_reading
+from balsad.balsadm.survey.copies.given_up import read_choices
+from balsad.balsadm.survey.copies.host_files import is_from_repair, worth_reading
 from balsad.balsadm.survey.copies.log_evidence import count_discarded, unapplied_writes
 from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import worth_opening
@@ -56,6 +57,8 @@ SCREENS = {
     "own snapshot of months ago": (file(90), PAST, ESTABLISHED, None),
     "directory from before an upgrade": (file(9, CopyKind.DIRECTORY), PAST, ESTABLISHED, None),
     "recent directory": (file(2, CopyKind.DIRECTORY), PAST, ESTABLISHED, DOUBT),
+    "safety copy": (file(2, CopyKind.DIRECTORY), PAST, replace(ESTABLISHED, last_started_at=NOW - 3 * DAY), None),
+    "that, and a restart": (file(2, CopyKind.DIRECTORY), PAST, replace(ESTABLISHED, last_started_at=NOW - DAY), DOUBT),
     "recent directory without a log": (
         replace(file(2, CopyKind.DIRECTORY), is_damaged=True, has_db_only=True),
         PAST,
@@ -96,7 +99,7 @@ def test_a_copy_is_compared_only_after_a_sign_of_a_break(name):
     copy, screening, current, sign = SCREENS[name]
 
     assert has_sign_of_break(copy, screening, current) is (sign == BREAK)
-    assert sign == BREAK or may_hide_break(copy, screening, NOW) is (sign == DOUBT)
+    assert sign == BREAK or may_hide_break(copy, screening, current) is (sign == DOUBT)
 
 
 @pytest.mark.parametrize(
@@ -245,13 +248,6 @@ def test_without_a_birth_time_the_oldest_file_bounds_the_age(born, created_at):
     assert parse_origin(output) == DataOrigin(created_at=created_at, started_at=500)
 
 
-def test_an_earlier_repair_does_not_account_for_data_that_was_created_after_it():
-    listing = HostListing(moved=(StoredFile("/data/member.20261218-151200_042a1b2c", NOW - DAY, 0),))
-
-    assert is_placed_by_repair(listing, origin(1))
-    assert not is_placed_by_repair(listing, origin(0))
-
-
 def test_an_entry_above_the_commit_index_counts_only_if_a_quorum_has_it():
     members = tuple(KnownMember(name=id, id=id) for id in "123")
     log = DataPosition(name="1", member_id=1, members=members, commit=5, writes=(5, 6, 7), checksums={5: 1, 6: 2, 7: 3})
@@ -311,3 +307,12 @@ def test_the_record_of_a_rebuild_does_not_settle_recent_files_by_their_revision_
     copies = (file(2), file(2, CopyKind.DIRECTORY), file(9, CopyKind.DIRECTORY), FORMER)
 
     assert [is_declined(copy, current) for copy in copies] == [False, False, True, True]
+
+
+def test_the_record_of_a_rebuild_keeps_the_choices_that_were_made_before_it():
+    record = parse_record(
+        '{"format": 1, "revision": 141, "rebuilt_at": 141, "source_revision": 41, "earlier_marks": ["mark"]}'
+    )
+    member, rebuilt = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=500), origin(1, record=record)
+
+    assert is_declined(file(2), replace(YOUNG, choices=read_choices(member, [rebuilt], rebuilt)))

@@ -33,8 +33,8 @@ def shared():
     return History().beat(1).create("/app/", 5)
 
 
-def snapshot(*members, history=Match.UNKNOWN):
-    return KeptSnapshot(SnapshotMark(revision=20), [(member, history) for member in members])
+def snapshot(*members):
+    return KeptSnapshot(SnapshotMark(revision=20), members)
 
 
 def corrected(kept, ours, theirs, *, is_corrupt=False):
@@ -60,7 +60,7 @@ def test_logged_writes_that_change_no_key_are_no_loss_until_the_member_accepts_m
 
 
 def test_a_member_with_the_log_of_the_source_and_more_keys_loses_them():
-    kept = KeptLog(replace(MEMBER, name="m2", revision=20, db_revision=20), confirmed=frozenset({"m1"}))
+    kept = KeptLog(replace(MEMBER, name="m2", revision=20, db_revision=20), samples={"m1": Match.SAME})
 
     assert groups_to_compare(kept, [MEMBER, kept.source], (), hashes_differ=False) == [[MEMBER]]
     assert corrected(kept, shared(), shared().create("/orders/", 30)).lacks(MEMBER).kind is LossKind.HISTORY
@@ -103,7 +103,6 @@ def test_writes_in_the_log_of_a_removed_member_are_compared_unless_it_has_seen_i
     with_logged_write = replace(MEMBER, member_id=7, revision=51)
 
     assert cluster.may_have_left_behind(with_logged_write)
-    assert not cluster.may_have_left_behind(replace(with_logged_write, removed=frozenset("7")))
     assert not cluster.may_have_left_behind(replace(with_logged_write, has_own_removal=True))
     assert not cluster.may_have_left_behind(MEMBER)
 
@@ -137,7 +136,7 @@ def test_no_keys_are_read_of_a_lost_member_or_of_one_whose_log_the_cluster_has()
     "kept",
     [
         replace(CLUSTER, has_last_write=True),
-        KeptSnapshot(SnapshotMark(revision=50), [(MEMBER, Match.SAME)]),
+        KeptSnapshot(SnapshotMark(revision=50), [MEMBER]),
         KeptLog(replace(MEMBER, name="m2", checksums={}), samples={"m1": Match.SAME}),
     ],
     ids=["cluster", "snapshot", "survivor"],
@@ -207,3 +206,22 @@ def test_a_digest_tells_apart_data_that_differs_only_in_a_value():
         return KeySet(revision=2, entries={b"/a": pack_entry(2, 2, 1, 0, value)}).digest()
 
     assert digest(b"x") == digest(b"x") != digest(b"y")
+
+
+@pytest.mark.parametrize("writes", [(), (60,)])
+def test_a_damaged_db_file_needs_a_proof_and_a_missing_one_does_not(writes):
+    missing = replace(MEMBER, revision=0, db_revision=0, db_index=0, begins=50, writes=writes)
+    damaged = replace(missing, db_reason="invalid page")
+    with_log = replace(CLUSTER, read_log=lambda: replace(MEMBER, index=99))
+
+    assert groups_to_compare(CLUSTER, [damaged], (), hashes_differ=False) == [[damaged]]
+    assert not groups_to_compare(with_log, [damaged], (), hashes_differ=False)
+    assert not groups_to_compare(CLUSTER, [missing], (), hashes_differ=False)
+
+
+@pytest.mark.parametrize(("revision", "history"), [(19, Match.SAME), (20, Match.UNKNOWN)])
+def test_the_comparison_of_a_running_pod_holds_for_its_files_at_the_same_revision(revision, history):
+    running, stopped = replace(MEMBER, revision=19, in_use_on="pod"), replace(MEMBER, revision=revision)
+    loss = describe_loss(snapshot(running), [running], compare(shared().keys(), shared().keys()), is_corrupt=False)
+
+    assert ComparedKept(snapshot(stopped), [loss]).history(stopped) is history

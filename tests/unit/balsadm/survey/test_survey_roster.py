@@ -7,53 +7,37 @@ from unittest.mock import Mock
 import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.data_origin import SettledRecord, parse_origin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_search import roster_search
 from balsad.balsadm.survey.member_search.roster import take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import FoundData
 
 N1, N2 = (KnownMember(name=f"n{n}", id=str(n), peer_urls=(f"http://127.0.0.1:{n}",)) for n in (1, 2))
-POSITIONS = {
-    "n1": DataPosition(name="n1", cluster_id=0xA, member_id=1, db_revision=9, members=(N1, N2)),
-    "n2": DataPosition(name="n2", cluster_id=0xB, member_id=2, db_revision=9, members=(N2,)),
-}
-RECORDS = {
-    "absent": "",
-    "rebuilt": f"record {SettledRecord(revision=5, rebuilt_at=5).encode().decode()}",
-    "unreadable": "record",
-}
 
 
 @pytest.mark.parametrize(
-    ("record_of_a", "record_of_b", "id_in_cluster_file", "selected", "tied"),
+    ("members_of_a", "revision_of_b", "id_in_cluster_file", "selected", "tied"),
     [
-        ("absent", "absent", "", "a", ""),
-        ("absent", "rebuilt", "", "b", ""),
-        ("absent", "unreadable", "", "a", "b"),
-        ("absent", "call fails", "", "a", "b"),
-        ("unreadable", "rebuilt", "", "b", "a"),
-        ("unreadable", "absent", "", "a", ""),
-        ("absent", "unreadable", "a", "a", ""),
+        ((N1, N2), 9, "", "a", ""),
+        ((N1, N2), 1_000_000_009, "", "b", ""),
+        ((N1, N2), 1_000_000_009, "a", "a", ""),
+        ((N1,), 900, "", "a", "b"),
     ],
 )
-def test_an_unreadable_rebuild_record_causes_a_tie_only_if_it_could_decide(
-    record_of_a, record_of_b, id_in_cluster_file, selected, tied, monkeypatch
+def test_a_rebuilt_cluster_wins_against_the_one_that_it_has_replaced(
+    members_of_a, revision_of_b, id_in_cluster_file, selected, tied, monkeypatch
 ):
+    positions = {
+        "n1": DataPosition(name="n1", cluster_id=0xA, member_id=1, db_revision=9, members=members_of_a),
+        "n2": DataPosition(name="n2", cluster_id=0xB, member_id=2, db_revision=revision_of_b, members=(N2,)),
+    }
+
     def read_host(_session, _evidence, lead):
         host = MemberHost(name=lead.name, data_dir=f"/{lead.name}")
-        return roster_search.ReadHost([FoundData(lead, host, POSITIONS[lead.name], is_exact=True)])
-
-    def read_origin(host):
-        record = record_of_a if host.name == "n1" else record_of_b
-        if record == "call fails":
-            raise HostFailed(host.place, host.name, "Input/output error")
-        return parse_origin(f"modified 1\n{RECORDS[record]}")
+        return roster_search.ReadHost([FoundData(lead, host, positions[lead.name], is_exact=True)])
 
     monkeypatch.setattr(roster_search, "read_host", read_host)
-    monkeypatch.setattr(roster_search, "read_origin", read_origin)
     connection = Mock(endpoints=(), detected=None, cluster=Mock(settings={"hosts": {"n1": {}, "n2": {}}}))
     session = Mock(connection=connection, recorded=[], recorded_id=id_in_cluster_file, other_urls=())
 

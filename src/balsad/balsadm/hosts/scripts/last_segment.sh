@@ -25,16 +25,3 @@ print_used_part() {
     echo "$header"
     head -c "$used" "$1"
 }
-
-# PATH BLOCK-BYTES COUNT. Prints the last blocks before a point after which all bytes are zero.
-print_used_end() {
-    require_regular "$1"
-    size=$(stat -c %s "$1") || exit 1
-    low=0 high=$(((size + $2 - 1) / $2))
-    while [ "$low" -lt "$high" ]; do # bisection: the blocks from `high` on are zero
-        middle=$(((low + high) / 2))
-        if is_zero "$1" $((middle * $2)) "$size"; then high=$middle size=$((middle * $2)); else low=$((middle + 1)); fi
-    done
-    # One more block, because the last record can end with zeros.
-    dd if="$1" bs="$2" skip=$((high > $3 ? high - $3 : 0)) count=$((high > $3 ? $3 + 1 : high + 1))
-}

@@ -33,8 +33,9 @@ from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, s
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file, look_up_on_host
 from balsad.balsadm.survey.write_loss.kept_data import Kept
-from balsad.balsadm.survey.write_loss.kept_evidence import examine_snapshot, with_samples
+from balsad.balsadm.survey.write_loss.kept_evidence import with_samples
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.server.storage import DataDir
 
@@ -74,7 +75,7 @@ class KeptSource:
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         """Return the data that survives, with the evidence of how each member's data relates to it."""
         if self._stage is _Stage.SNAPSHOT:
-            return examine_snapshot(self._plan.mark, hosts, positions)
+            return KeptSnapshot(self._plan.mark, positions)
         if self._stage is _Stage.ON_HOST:
             return self._describe_on_host(hosts, positions)
         # `with_samples` looks up some of the members' writes in the source's db file.

@@ -101,6 +101,7 @@ def write_archives(
     *,
     includes_db: bool,
     v2_tree: bytes = b"",
+    earlier_marks: tuple[str, ...] = (),
 ) -> NewData:
     """Rewrite a verified db file in place for a new cluster, and write an archive for each host. Raises Problem.
 
@@ -126,7 +127,9 @@ def write_archives(
                 write_log(disk, cluster, files, v2_tree)
                 verify_member(disk, files, len(members))
                 # Later surveys must not report the copies that this rebuild has replaced.
-                record = SettledRecord(revision=revision, rebuilt_at=revision, source_revision=revision - bump)
+                record = SettledRecord(
+                    revision=revision, rebuilt_at=revision, source_revision=revision - bump, earlier_marks=earlier_marks
+                )
                 Path(place.member, RECORD_NAME).write_bytes(record.encode())
     except OSError as error:
         raise Problem("system", path=error.filename or directory, reason=reason(error)) from error

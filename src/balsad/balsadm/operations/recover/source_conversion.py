@@ -24,6 +24,7 @@ from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.hosts.data_origin import read_marks
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
@@ -34,7 +35,7 @@ from balsad.balsadm.operations.recover.new_data import NEW_DB, write_archives
 from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.operations.recover.v2_data import carried_over, record_kept, supports_v2
 from balsad.balsadm.survey.member_files.positions import read_copy
-from balsad.balsadm.survey.write_loss.kept_evidence import read_mark
+from balsad.balsadm.survey.write_loss.snapshot_mark import read_mark
 from balsad.server.offline.db_file import open_view
 
 _NO_QUOTA: Final = 0
@@ -77,7 +78,17 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
     v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
     record_kept(directory, v2)
 
-    data = write_archives(db, hosts, directory, plan.token, plan.old_revision_min, includes_db=False, v2_tree=v2.saved)
+    marks = tuple(sorted({mark for own_marks in on_all(hosts, read_marks) for mark in own_marks}))
+    data = write_archives(
+        db,
+        hosts,
+        directory,
+        plan.token,
+        plan.old_revision_min,
+        includes_db=False,
+        v2_tree=v2.saved,
+        earlier_marks=marks,
+    )
     return replace(
         plan,
         revision=data.revision,

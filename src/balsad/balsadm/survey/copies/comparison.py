@@ -29,6 +29,7 @@ from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.member_search.revision_gaps import as_rival
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.copy_order import has_old_data
@@ -66,9 +67,7 @@ def _full_search(search: CopySearch, *, uses_ssh: bool) -> Facts:
             _open_compressed_snapshots(search, scratch)
         current = Current.find(search)  # after all copies, or one of them could seem ahead of a running cluster
         discarded = _count_discarded(search, current)
-        marks = current.data.choices.marks if current is not None else frozenset()
-        copies = [replace(copy, is_marked=copy.mark in marks) for copy in _relate_all(search, current, backups)]
-        return _facts_with(search, copies, discarded)
+        return _facts_with(search, _relate_all(search, current, backups), discarded)
 
 
 def _open_compressed_snapshots(search: CopySearch, scratch: ExitStack) -> None:
@@ -92,7 +91,8 @@ def _is_usual_outage(search: CopySearch) -> bool:
 
 def _may_lack_writes(search: CopySearch, current: Current) -> bool:
     """Whether a cheap reading suggests that a failed member has writes which the cluster lacks."""
-    return any(Screener(search, current).find_suspicion(read) for read in search.found)
+    screener = Screener(search, current)
+    return any(screener.is_suspect(read, screener.read_evidence(read)) for read in search.found)
 
 
 def _list_backups(search: CopySearch) -> list[BackupCopy]:
@@ -117,10 +117,13 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
         text = search.sources.output.text
         search.report_omission(text("copy.replaced"), text("copy.replaced-unknown"))
         copies += _unsearched_places(search)  # it may be in one of them
+    related = [current.copy]
     for copy in copies:
         if copy.relation is Relation.FOREIGN:
             search.report_omission(copy.name, search.sources.output.text("copy.foreign"))
-    return [current.copy, *(copy for copy in copies if copy.relation is not Relation.FOREIGN)]
+        else:
+            related.append(replace(copy, is_marked=copy.mark in current.data.choices.marks))
+    return related
 
 
 def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, int]:
@@ -130,11 +133,7 @@ def _count_discarded(search: CopySearch, current: Current | None) -> dict[str, i
     may_be_forced = search.has_leads or len(search.facts.members) == 1
     if may_be_forced and current is not None and current.log is not None:
         logs.append(current.log)
-    counts = {}
-    for log in logs:
-        if count := count_discarded(log, logs):
-            counts[log.name] = count
-    return counts
+    return {log.name: count for log in logs if (count := count_discarded(log, logs))}
 
 
 def _is_replaced_data_missing(facts: Facts, current: Current, copies: Sequence[DataCopy]) -> bool:
@@ -172,20 +171,11 @@ def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, 
     """Compare the members whose hashes differ. One that has keys of its own is a rival, and is not simply replaced."""
     search = CopySearch(sources, facts, visits)
     rival_names = {rival.name for rival in facts.rivals}
-    divergent = [
-        member for member in facts.members if member.name in facts.divergent and member.name not in rival_names
-    ]
-    for member in divergent:
+    for member in (member for member in facts.divergent_members if member.name not in rival_names):
         # A `Current` keeps its keys. These members still get new writes, which an earlier reading would lack.
         if (current := Current.find(search)) is None:
             break
-        rival = Rival(
-            name=member.name,
-            endpoint=member.endpoint,
-            cluster_id=member.cluster_id,
-            revision=member.revision,
-            is_member=True,
-        )
+        rival = as_rival(member)
         facts = with_compared_member(facts, rival, Comparer(search, current).compare_rival(rival))
     return facts
 

@@ -18,12 +18,10 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.v2_keys import read_v2_on_host
-from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.given_up import read_choices
-from balsad.balsadm.survey.copies.host_files import is_placed_by_repair
 from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.running_servers import ask_position, cluster_of, read_server_keys
@@ -138,10 +136,7 @@ class _ServingMember(Current):
             return look_up_or_fail(sample, self._host)
 
     def surviving_puts(self, revision: int) -> Sample:
-        try:
-            return Sample() if self._host is None else read_surviving_puts(revision, self._host)
-        except FilesInUse:  # the normal state of a running pod
-            return Sample()
+        return Sample() if self._host is None else read_surviving_puts(revision, self._host)
 
     @cached_property
     def log(self) -> DataPosition | None:
@@ -179,17 +174,8 @@ def _read_current_data(
         return replace(data, is_member=False)
     origins = [origin for origin in on_all(hosts, search.origin_of) if origin is not None]
     oldest = min(origins, key=lambda origin: origin.created_at, default=None)
-    is_repaired = oldest is not None and _is_placed_by_repair(search, hosts, oldest)
-    return replace(data, origin=oldest, choices=read_choices(copy, origins, oldest, is_placed_by_repair=is_repaired))
-
-
-def _is_placed_by_repair(search: CopySearch, hosts: Sequence[MemberHost], origin: DataOrigin) -> bool:
-    """Whether balsadm has installed the data on the host that has this origin."""
-    for host in hosts:
-        # `origin_of` caches its results, so `is` identifies the host.
-        if search.origin_of(host) is origin and host.name in search.listings:
-            return is_placed_by_repair(search.listings[host.name], origin)
-    return False
+    last_started_at = max((origin.started_at for origin in origins), default=math.inf)
+    return replace(data, origin=oldest, last_started_at=last_started_at, choices=read_choices(copy, origins, oldest))
 
 
 # ---- which member or file has the current data

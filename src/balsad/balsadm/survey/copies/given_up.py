@@ -28,13 +28,10 @@ from balsad.balsadm.survey.member_files.positions import read_stored
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_or_fail
 
 
-def read_choices(
-    current: DataCopy, origins: Sequence[DataOrigin], oldest: DataOrigin | None, *, is_placed_by_repair: bool
-) -> Choices:
+def read_choices(current: DataCopy, origins: Sequence[DataOrigin], oldest: DataOrigin | None) -> Choices:
     """Combine the records on the hosts with those of this machine.
 
     `oldest` is the origin of the member that has had the `current` data longest; None if no host was read.
-    `is_placed_by_repair` says that balsadm has installed that member's data.
     """
     revision = current.revision
     choices = _choices_on_hosts(origins, revision)
@@ -50,26 +47,29 @@ def read_choices(
     export = read_choice(EXPORTED, revision)
     if export is not None and int(export.at) <= oldest.created_at:
         choices = _decline_until(choices, export.at, CopyKind.SNAPSHOT, CopyKind.BACKUP)
-
-    # Earlier releases wrote no record of a rebuild.
-    if choices.rebuilt_at is None and oldest.is_restored and is_placed_by_repair:
-        choices = _decline_until(choices, oldest.created_at, *CopyKind)
     return choices
 
 
 def _choices_on_hosts(origins: Sequence[DataOrigin], revision: int) -> Choices:
     """Combine the hosts' records. One that is ahead of the cluster's revision was written for other data."""
     marks: set[str] = set()
+    earlier_marks: set[str] = set()
     rebuilds: dict[int, int | None] = {}
     for origin in origins:
         record = origin.record
         if record is None or record.revision > revision:
             continue
         marks.update(record.marks)
+        earlier_marks.update(record.earlier_marks)
         if record.rebuilt_at is not None:
             rebuilds[record.rebuilt_at] = record.source_revision
     rebuilt_at, source_revision = max(rebuilds.items(), default=(None, None))
-    return Choices(marks=frozenset(marks), rebuilt_at=rebuilt_at, source_revision=source_revision)
+    return Choices(
+        marks=frozenset(marks),
+        earlier_marks=frozenset(earlier_marks),
+        rebuilt_at=rebuilt_at,
+        source_revision=source_revision,
+    )
 
 
 def _with_local_choice(choices: Choices, local: LocalChoice) -> Choices:

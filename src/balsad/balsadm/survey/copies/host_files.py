@@ -134,11 +134,6 @@ def is_from_repair(directory: StoredFile) -> bool:
     return bool(_MOVED_BY_REPAIR.search(directory.path))
 
 
-def is_placed_by_repair(listing: HostListing, origin: DataOrigin) -> bool:
-    """Whether balsadm has installed the member's data. It writes the new data before it moves the old aside."""
-    return any(is_from_repair(old) and old.written_at >= origin.created_at for old in listing.moved)
-
-
 def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[StoredFile]:
     """Select the snapshots to read: the newest, the last ones before the member's data and start, and the largest.
 

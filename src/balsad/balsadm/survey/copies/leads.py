@@ -46,12 +46,10 @@ def select_leads(facts: Facts, leads: Iterable[KnownMember]) -> tuple[list[Known
     """Keep one lead per address at which no member is listed. Returns those to follow, and those over the limit."""
     listed = {address(url) for member in facts.members for url in member.peer_urls}
     unlisted: dict[str, KnownMember] = {}
-    for lead in leads:
+    for lead in filter(None, (facts.removed_here, *leads)):  # that one is known to exist, so it comes first
         if lead.name and lead.peer_urls and listed.isdisjoint(map(address, lead.peer_urls)):
             unlisted.setdefault(address(lead.peer_urls[0]), lead)
-    # A removed member on this machine is known to exist, so it comes first.
-    local = set() if facts.removed_here is None else peer_addresses([facts.removed_here])
-    ordered = sorted(unlisted.values(), key=lambda lead: address(lead.peer_urls[0]) not in local)
+    ordered = list(unlisted.values())
     return ordered[:_LEADS_MAX], ordered[_LEADS_MAX:]
 
 

@@ -79,11 +79,7 @@ def unapplied_writes(position: DataPosition, logs: Sequence[DataPosition]) -> li
 
 def count_discarded(position: DataPosition, logs: Sequence[DataPosition]) -> int:
     """Count the writes that --force-new-cluster has cut from a log, and that no other log has."""
-    count = 0
-    for index, checksum in position.discarded.items():
-        if not any(log.checksums.get(index) == checksum for log in logs):
-            count += 1
-    return count
+    return len(set(position.discarded.items()).difference(*(log.checksums.items() for log in logs)))
 
 
 def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int]:
@@ -95,7 +91,7 @@ def writes_after_fork(current: DataPosition, position: DataPosition) -> list[int
 
 def lacks_entries(current: DataPosition, position: DataPosition, indexes: Sequence[int]) -> bool:
     """Whether the current log has other requests, or none, at these indexes. Those it has dropped do not count."""
-    comparable = [index for index in indexes if current.has_log and index > current.begins]
+    comparable = [index for index in indexes if index > current.begins]
     return any(current.checksums.get(index) != position.checksums[index] for index in comparable)
 
 

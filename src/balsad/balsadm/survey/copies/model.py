@@ -10,6 +10,7 @@ directory is *settled*: later surveys do not ask again.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
@@ -175,6 +176,8 @@ class Choices:
 
     marks: frozenset[str] = frozenset()
     """The `DataCopy.mark` of each copy that was declined or merged."""
+    earlier_marks: frozenset[str] = frozenset()
+    """Those of the data that a rebuild has replaced."""
     rebuilt_at: int | None = None
     """The revision at which balsadm has rebuilt the cluster. That gave up the copies below it."""
     source_revision: int | None = None
@@ -192,6 +195,8 @@ class CurrentData:
     now: float
     origin: DataOrigin | None = None
     """When and how the member with the oldest data got it. None if no host was read."""
+    last_started_at: float = math.inf
+    """No member whose host was read has been started, or has got other data, after this time."""
     choices: Choices = field(default_factory=Choices)
     needs_new_cluster: bool = False
     """Whether the members cannot regain a quorum, so that the cluster must be rebuilt from one copy."""

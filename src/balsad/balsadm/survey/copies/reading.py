@@ -217,7 +217,7 @@ def _is_db_file_enough(read: ReadCopy) -> bool:
     if read.copy.kind is CopyKind.SNAPSHOT or read.copy.has_db_only:
         return True
     position = read.position
-    return position.has_log and not position.unapplied_indexes and not position.db_reason
+    return position.has_log and not position.unapplied_indexes and position.has_intact_db
 
 
 def read_v2_keys(read: ReadCopy) -> V2State:

@@ -22,6 +22,7 @@ from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, 
 from balsad.balsadm.survey.copies.screen import Screening, contradicts, predates
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
 from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_old, is_outdated
 
 
@@ -93,12 +94,13 @@ def _relate_unrelated_server(origin: DataOrigin | None, position: DataPosition, 
     if origin is None or current.origin is None:
         return Relation.DIVERGED
     if origin.created_at < current.origin.created_at:
-        if _has_started_empty(current.origin, current.position) and not has_old_data(current):
-            return Relation.PREDECESSOR
+        younger, its_position, relation = current.origin, current.position, Relation.PREDECESSOR
     elif origin.created_at > current.origin.created_at:
-        if _has_started_empty(origin, position) and not is_old(origin.created_at, current.now):
-            return Relation.SUCCESSOR
-    return Relation.DIVERGED
+        younger, its_position, relation = origin, position, Relation.SUCCESSOR
+    else:
+        return Relation.DIVERGED
+    has_replaced_it = _has_started_empty(younger, its_position) and not is_old(younger.created_at, current.now)
+    return relation if has_replaced_it else Relation.DIVERGED
 
 
 def _relate_unrelated_file(copy: DataCopy, current: CurrentData) -> Relation:
@@ -115,7 +117,5 @@ def _relate_unrelated_file(copy: DataCopy, current: CurrentData) -> Relation:
 
 def _has_started_empty(origin: DataOrigin | None, position: DataPosition) -> bool:
     """Whether nothing shows a restore. From an empty start, each revision has needed an entry of the log."""
-    if origin is None and not position.has_db:
-        return False  # neither its directory nor its db file was read, so a restore would not show
     is_restored = origin is not None and origin.is_restored
-    return not is_restored and position.db_revision <= position.db_index + 1
+    return not is_restored and EMPTY_REVISION <= position.db_revision <= position.db_index + 1

@@ -6,7 +6,8 @@ it. A restore, a rollback or a start without data *breaks* that line, and may lo
     the copy                                                  is compared
     last night's snapshot, whose last write the cluster has   no
     a directory at revision 120, beside a cluster at 100      yes: that is a sign of a break
-    any other data directory of the last week                 yes: putting an older one in its place leaves no sign
+    a directory of the last week, from before a restart       yes: putting an older one in its place leaves no sign
+    a safety copy, since which no member has restarted        no: nothing can replace the data of a running member
 
 The screen only saves work, and its reason has no effect on the judgement. screener.py reads the evidence.
 """
@@ -21,7 +22,6 @@ from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     Sampled,
-    compare_logs,
     revisions_fit_indexes,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -73,11 +73,13 @@ def has_sign_of_break(copy: DataCopy, screening: Screening, current: CurrentData
     return predates(copy, current) or may_be_copied_here or has_lost_voters or has_left_log
 
 
-def may_hide_break(copy: DataCopy, screening: Screening, now: float) -> bool:
+def may_hide_break(copy: DataCopy, screening: Screening, current: CurrentData) -> bool:
     """Whether a copy without a sign is still compared: recent data that is unused, or whose screen has failed."""
-    if screening.is_cleared or is_leftover(copy, now) or copy.kind is CopyKind.MEMBER:
+    if screening.is_cleared or is_leftover(copy, current.now) or copy.kind is CopyKind.MEMBER:
         return False
-    return copy.kind is not CopyKind.SNAPSHOT or screening.has_failed_lookup
+    if screening.has_failed_lookup or copy.is_server:
+        return True
+    return copy.kind is CopyKind.DIRECTORY and _may_precede(copy, current.last_started_at)
 
 
 def contradicts(screening: Screening, later: DataPosition) -> bool:
@@ -110,10 +112,7 @@ def have_peers_started_empty(screening: Screening, members: Sequence[MemberFacts
 
 def may_be_earlier_state(screening: Screening, later: DataPosition) -> bool:
     """Whether nothing suggests that two copies have different histories. That does not prove one history."""
-    position = screening.position
-    if position.has_log and later.has_log and compare_logs(position, later) is Match.DIFFERENT:
-        return False
-    return not contradicts(screening, later) and not _has_lost_its_voters(position, later)
+    return not contradicts(screening, later) and not _has_lost_its_voters(screening.position, later)
 
 
 def has_last_write(screening: Screening) -> bool:
@@ -122,10 +121,12 @@ def has_last_write(screening: Screening) -> bool:
 
 
 def predates(copy: DataCopy, current: CurrentData) -> bool:
-    """Whether the copy may have been written before the members got their data. Hosts report whole seconds."""
-    if current.origin is None:  # no member's host was read
-        return False
-    return copy.written_at is None or int(copy.written_at) <= current.origin.created_at
+    """Whether the copy may have been written before the members got their data. False if no host was read."""
+    return current.origin is not None and _may_precede(copy, current.origin.created_at)
+
+
+def _may_precede(copy: DataCopy, time: float) -> bool:
+    return copy.written_at is None or int(copy.written_at) <= time  # hosts report whole seconds
 
 
 def _has_lost_its_voters(position: DataPosition, later: DataPosition) -> bool:

@@ -5,7 +5,6 @@ The survey asks this for each copy, because comparing all keys costs a transfer.
     1. The *sample*, the first and last few writes of the copy's db file, is looked up in the current data.
     2. Unless that shows that the current data has the copy's last write, the two Raft logs are compared.
     3. screen.py searches this evidence, a `Screening`, for a reason to compare all keys.
-    4. Two exceptions follow: a mere safety copy is not compared, and a member whose peers have started empty always is.
 
 For example, the cluster has the last write of last night's snapshot, so that needs no comparison. After the restore of
 an older snapshot, the cluster lacks this write, and all keys are compared.
@@ -17,7 +16,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from balsad.balsadm.hosts.usage import directory_may_have_v2_keys
 from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.log_evidence import with_log_evidence
@@ -25,8 +23,7 @@ from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
-from balsad.balsadm.survey.member_files.log_tail import may_have_writes_after
-from balsad.balsadm.survey.member_files.sampled_writes import is_seen_to_lack, read_tail
+from balsad.balsadm.survey.member_files.sampled_writes import is_seen_to_lack
 from balsad.balsadm.survey.table.copy_order import is_leftover
 
 
@@ -34,38 +31,20 @@ class Screener:
     def __init__(self, search: CopySearch, current: Current) -> None:
         self._search, self._current = search, current
 
-    def find_suspicion(self, read: ReadCopy) -> Screening | None:
-        """Return the evidence on a copy whose keys must all be compared; None if nothing calls for that."""
-        screening = self._read_evidence(read)
+    def is_suspect(self, read: ReadCopy, screening: Screening) -> bool:
+        """Whether all keys of a copy with this evidence must be compared."""
         data = self._current.data
-        if screen.has_sign_of_break(read.copy, screening, data):
-            return screening
         if screen.have_peers_started_empty(screening, self._search.facts.members):
-            return screening  # the other members have lost their data, and formed a new cluster without this one
-        if screen.may_hide_break(read.copy, screening, data.now) and not self._is_safety_copy(read):
-            return screening
-        return None
+            return True
+        return screen.has_sign_of_break(read.copy, screening, data) or screen.may_hide_break(read.copy, screening, data)
 
-    def _is_safety_copy(self, read: ReadCopy) -> bool:
-        """Whether it is a directory, as from `cp -a member member.bak`, that need not be transferred.
-
-        Only a few pages of its db file and the end of its log are read. Any doubt causes the full comparison.
-        """
-        if read.has_unread_log:
-            with self._search.skipping(read.copy.name):
-                return self._cluster_has_its_later_keys(read) and not _may_have_keys_outside_db(read)
-        return False  # also after a failed read, which proves nothing
-
-    def _read_evidence(self, read: ReadCopy) -> Screening:
+    def read_evidence(self, read: ReadCopy) -> Screening:
         """Look up the sample, and compare the logs if that leaves a doubt."""
         screening = self._look_up_sample(read)
         if read.has_unread_log:  # it may have later writes, so the sample confirms nothing
             return screening
-        if screen.has_last_write(screening):
-            screening = replace(screening, is_last_write_kept=True)
-        if screening.is_cleared:  # its last write is kept, and it has no v2 keys, which only the logs cover
-            return screening
-        if not read.position.has_log:
+        screening = replace(screening, is_last_write_kept=screen.has_last_write(screening))
+        if screening.is_cleared or not read.position.has_log:
             return screening
 
         current_log = self._current.log  # the first use transfers it
@@ -79,8 +58,7 @@ class Screener:
         sampled, is_complete = Sampled(), False
         with self._search.skipping(read.copy.name):
             sampled = self._current.look_up(read.sample)
-            is_inconclusive = sampled.match is not Match.DIFFERENT and not sampled.has_last_write
-            if is_inconclusive and self._lacks_surviving_put(read):
+            if not sampled.has_last_write and self._lacks_surviving_put(read):
                 sampled = Sampled(Match.DIFFERENT)
             is_complete = read.sample.revision is not None  # None: the copy's db file was unreadable
         return Screening(
@@ -100,22 +78,3 @@ class Screener:
         if not read.sample.writes or is_leftover(read.copy, self._current.data.now):
             return False
         return is_seen_to_lack(self._current.surviving_puts(read.position.db_revision), read.host, read.db_path)
-
-    def _cluster_has_its_later_keys(self, read: ReadCopy) -> bool:
-        """Whether a few pages prove that the cluster has each key that a db file wrote after their last shared put."""
-        shared = self._current.surviving_puts(read.position.db_revision)
-        tail = read_tail(shared, read.host, read.db_path)
-        if tail is None:  # it is unreadable, shares no put, or has too many later writes
-            return False
-        if not tail.writes:
-            return True
-        sampled = self._current.look_up(tail)
-        return sampled.has_every_key and sampled.match is not Match.DIFFERENT
-
-
-def _may_have_keys_outside_db(directory: ReadCopy) -> bool:
-    """Whether it may have writes that are only in its log, or v2 keys, which no db file has. Raises Problem."""
-    host, path = directory.host, directory.copy.path
-    if may_have_writes_after(host, f"{path}/wal", directory.position.db_index):
-        return True
-    return directory_may_have_v2_keys(host, path)

@@ -112,6 +112,4 @@ def _collect_leads(
         leads += former_members(listing)
     for record in context.session.recorded[-_RECORDS_MAX:]:
         leads += record.members
-    if context.facts.removed_here is not None:
-        leads.append(context.facts.removed_here)
     return leads

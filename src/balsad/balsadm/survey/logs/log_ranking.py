@@ -200,7 +200,7 @@ def _collect_messages(text: str) -> list[LoggedMessage]:
     for line, messages in _search_backwards(text):
         log_end = log_end or _parse_time(line)
         for message in messages:
-            is_exit = message.id in _EXITS or bool(_FATAL.search(line) or _NOT_STARTED.search(line))
+            is_exit = _is_exit(line, [message])
             entry = entries.get(message.id)
             if entry is None:
                 entry = entries[message.id] = LoggedMessage(message, line, _parse_time(line), is_exit=is_exit)
@@ -213,6 +213,10 @@ def _collect_messages(text: str) -> list[LoggedMessage]:
         if _SERVING in line:
             has_served_since = True
     return list(entries.values())
+
+
+def _is_exit(line: str, messages: Sequence[Message]) -> bool:
+    return bool(_FATAL.search(line) or _NOT_STARTED.search(line)) or any(message.id in _EXITS for message in messages)
 
 
 def _has_aged(entry: LoggedMessage, log_end: datetime | None) -> bool:
@@ -242,7 +246,7 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
     for line, messages in _search_backwards("\n".join(lines)):
         if _SERVING in line or (is_running and _STARTING.search(line)):
             break
-        if _FATAL.search(line) or _NOT_STARTED.search(line) or any(message.id in _EXITS for message in messages):
+        if _is_exit(line, messages):
             # Go wraps errors from the left, so the last message of a line is the cause.
             return LoggedError(line, messages[-1].id if messages else None, is_fatal=True)
         recent.insert(0, line)

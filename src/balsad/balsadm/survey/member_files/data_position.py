@@ -90,6 +90,10 @@ class DataPosition:
         return self.db_revision > 0
 
     @property
+    def has_intact_db(self) -> bool:
+        return self.has_db and not self.db_reason
+
+    @property
     def has_known_revision(self) -> bool:
         return self.revision > 0
 

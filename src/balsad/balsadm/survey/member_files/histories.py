@@ -18,7 +18,7 @@ and so has a member that was started with --force-new-cluster. The first row tha
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence, Set
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 
@@ -43,8 +43,6 @@ class Sampled:
     """Whether the other data has the file's newest write. Otherwise, SAME shows only a common beginning."""
     lacks_every_key: bool = False
     """Whether a running member has none of the sampled keys, not even in a later version."""
-    has_every_key: bool = False
-    """Whether a running member has compacted all sampled writes, and has had their keys ever since."""
 
 
 def combine(verdicts: Iterable[Match]) -> Match:
@@ -94,15 +92,14 @@ def may_share_history(first: DataPosition, second: DataPosition) -> bool:
     return compare_logs(first, second) is not Match.DIFFERENT
 
 
-def was_removed_by_quorum(position: DataPosition, cluster_id: int, member_ids: Set[str]) -> bool:
-    """Whether this cluster has removed the member through Raft, which keeps all acknowledged writes.
+def is_prefix(log: DataPosition, later: DataPosition) -> bool:
+    """Whether `later` is seen to have every entry that `log` has acknowledged."""
+    return log.end <= later.end and not log.is_log_truncated and compare_logs(log, later) is Match.SAME
 
-    --force-new-cluster would have left only one of its voters, and a restore without it gives another cluster ID.
-    """
-    own_id = f"{position.member_id:x}"
-    was_member = own_id in position.removed or any(member.id == own_id for member in position.members)
-    has_left = was_member and own_id not in member_ids
-    return has_left and position.cluster_id == cluster_id and len(position.voters & member_ids) > 1
+
+def have_one_history(first: DataPosition, second: DataPosition) -> bool:
+    """Whether two logs are seen to agree, and the revisions of their db files fit them."""
+    return compare_logs(first, second) is Match.SAME and revisions_fit_indexes(first, second)
 
 
 def revisions_fit_indexes(first: DataPosition, second: DataPosition) -> bool:
@@ -123,7 +120,7 @@ def covers_every_quorum(newest: DataPosition, positions: Iterable[DataPosition])
     for log in positions:
         # A member that has restarted without its data has only the bootstrap entries, which are of term 1.
         has_restarted_empty = log.term <= 1 and log.term != newest.term
-        if log.has_log and not has_restarted_empty and may_share_history(newest, log):
+        if not has_restarted_empty and may_share_history(newest, log):
             unexamined.discard(f"{log.member_id:x}")
     return len(unexamined) < quorum_of(len(newest.voters))
 

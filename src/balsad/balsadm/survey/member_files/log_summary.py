@@ -150,7 +150,7 @@ class _RequestRecorder:
         if entry.index <= self._snapshot_index or not is_request:
             return entry
         self.checksums[entry.index] = zlib.crc32(entry.data)
-        if (write := write_in(entry)) is not None:
+        if (write := _write_in(entry)) is not None:
             self.writes[entry.index] = write
         elif not self.has_v2_writes:
             self.has_v2_writes = _sets_v2_key(entry)
@@ -182,7 +182,7 @@ def _add_or_update(members: dict[str, KnownMember], change: ConfChange) -> None:
         members[new.id] = new if old is None else replace(old, peer_urls=new.peer_urls)
 
 
-def write_in(entry: Entry) -> LoggedWrite | None:
+def _write_in(entry: Entry) -> LoggedWrite | None:
     """Classify a request. None unless it may change a client's data, which balsadm's own lock does not."""
     if (request := store_request(entry)) is None:
         return None

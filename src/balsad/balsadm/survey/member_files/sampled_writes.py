@@ -11,7 +11,7 @@ for them. A db file stores each write as a *row* of the bucket `key`, under its 
 served_writes.py asks a running member instead. Only a comparison of all keys shows what a difference means.
 
 If the cluster has compacted a copy's writes, the test is reversed: `read_surviving_puts` samples the cluster's file,
-`is_seen_to_lack` searches the copy for these puts, and `read_tail` reads what the copy has written after them.
+and `is_seen_to_lack` searches the copy for these puts.
 
 An empty `path` stands for the member's own db file.
 """
@@ -41,7 +41,6 @@ from balsad.server.storage.bolt import View
 T = TypeVar("T")
 _ROWS: Final = 8
 """From each end. The newest rows differ first, and the oldest are the most likely to survive a compaction."""
-_TAIL_ROWS_MAX: Final = 64
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,17 +62,16 @@ def read_sample(host: MemberHost, path: str = "") -> Sample:
 
     An unreadable file gives an empty sample, whose verdict is always UNKNOWN.
     """
-    return _read_if_readable(host, sample_of, path) or Sample()
+    return _read_if_readable(host, sample_of, path, Sample())
 
 
-def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str = "") -> T | None:
-    """Like `read_db`, but also return None for a file that cannot be read."""
+def _read_if_readable(host: MemberHost, read: Callable[[View], T], path: str, otherwise: T) -> T:
     try:
-        return read_db(host, read, path)
+        return _read_existing(host, read, path)
     except HostUnreachable:
         raise
     except Problem:
-        return None
+        return otherwise
 
 
 def _read_existing(host: MemberHost, read: Callable[[View], T], path: str) -> T:
@@ -88,15 +86,15 @@ def sample_of(view: View) -> Sample:
     """Sample an open db file. Raises ValueError, StorageError."""
     last, revision = last_revision(view), store_revision(view)
     if is_only_raised(view):  # a restore has raised the revision, and nothing was written since
-        last = revision = _last_row_until(view, last - 1) or 1
+        last = revision = _last_row_until(view, last - 1)
     writes = _read_writes(view, 0)
     writes |= _read_writes(view, last - _ROWS + 1)
     writes |= _read_writes(view, last)  # a large transaction can fill the rows before the last revision
     return Sample(writes, revision)
 
 
-def _last_row_until(view: View, revision: int) -> int | None:
-    """Find the highest revision with a write, up to this one. A scan only goes forward, so this is a search."""
+def _last_row_until(view: View, revision: int) -> int:
+    """Find the highest revision with a write, up to this one; 1 without any. A scan only goes forward."""
 
     def is_empty_from(first: int) -> bool:
         rows = FileBuckets("", view).scan(schema.KEY, first.to_bytes(8), (revision + 1).to_bytes(8), _ROWS)
@@ -106,7 +104,7 @@ def _last_row_until(view: View, revision: int) -> int | None:
     first, step = revision, 1
     while is_empty_from(first):
         if first == 0:
-            return None
+            return 1
         first = max(0, first - step)
         step *= 2
     # The last write is just before the first revision from which on there is none.
@@ -120,55 +118,36 @@ def read_surviving_puts(revision: int, host: MemberHost, path: str = "") -> Samp
     The sample is empty if no finished compaction has reached that revision.
     """
 
-    def read(view: View) -> Sample | None:
+    def read(view: View) -> Sample:
         finished = FileBuckets("", view).get(schema.META, schema.FINISHED_COMPACT)
         if finished is None or schema.decode_revision(finished)[0] < revision:
-            return None
-        if (last := _last_row_until(view, revision)) is None:
-            return None
-        puts = {row: write for row, write in _read_writes(view, last).items() if not is_deletion(write)}
-        return Sample(puts).until(revision)
+            return Sample()
+        writes = _read_writes(view, _last_row_until(view, revision))
+        return Sample({row: write for row, write in writes.items() if not is_deletion(write)}).until(revision)
 
-    return _read_existing(host, read, path) or Sample()
+    return _read_existing(host, read, path)
 
 
 def is_seen_to_lack(sample: Sample, host: MemberHost, path: str) -> bool:
     """Whether a db file lacks a sampled write. Raises Problem if it cannot be read."""
-    return bool(sample.writes and _read_existing(host, lambda view: _lacks_a_write(view, sample), path))
+    return _read_existing(
+        host, lambda view: any(_write_at(view, row) != put for row, put in sample.writes.items()), path
+    )
 
 
-def read_tail(shared: Sample, host: MemberHost, path: str) -> Sample | None:
-    """Read all writes of a db file that follow the `shared` ones. Raises Problem for an unreachable host.
-
-    Returns None if the file is unreadable, lacks a shared write, or has more than a few pages of later ones.
-    """
-
-    def read(view: View) -> Sample | None:
-        if _lacks_a_write(view, shared):
-            return None
-        first = max(write.mod_revision for write in shared.writes.values()) + 1
-        rows = FileBuckets("", view).scan(schema.KEY, first.to_bytes(8), None, _TAIL_ROWS_MAX)
-        return Sample(_read_writes(view, first, _TAIL_ROWS_MAX)) if len(rows) < _TAIL_ROWS_MAX else None
-
-    return _read_if_readable(host, read, path) if shared.writes else None
-
-
-def _lacks_a_write(view: View, sample: Sample) -> bool:
-    for row, write in sample.writes.items():
-        value = FileBuckets("", view).get(schema.KEY, row)
-        if not value or _decode_write(row, value) != write:
-            return True
-    return False
+def _write_at(view: View, row: bytes) -> KeyValue | None:
+    value = FileBuckets("", view).get(schema.KEY, row)
+    return _decode_write(row, value) if value else None
 
 
 def is_deletion(write: KeyValue) -> bool:
     return write.version == 0
 
 
-def _read_writes(view: View, first_revision: int, limit: int = _ROWS) -> dict[bytes, KeyValue]:
+def _read_writes(view: View, first_revision: int) -> dict[bytes, KeyValue]:
     """Read a few rows from a revision on."""
     writes = {}
-    for row, value in FileBuckets("", view).scan(schema.KEY, max(0, first_revision).to_bytes(8), None, limit):
+    for row, value in FileBuckets("", view).scan(schema.KEY, max(0, first_revision).to_bytes(8), None, _ROWS):
         if value:  # a restore marks its new revision with an empty row
             writes[row] = _decode_write(row, value)
     return writes
@@ -198,7 +177,7 @@ def look_up_or_fail(sample: Sample, host: MemberHost, path: str = "") -> Sampled
 
 def look_up_on_host(sample: Sample, host: MemberHost, path: str = "") -> Sampled:
     """Look up a sample in the member's db file, or in the one at `path`. Raises Problem for an unreachable host."""
-    return _read_if_readable(host, lambda view: look_up_in_db(sample, view), path) or Sampled()
+    return _read_if_readable(host, lambda view: look_up_in_db(sample, view), path, Sampled())
 
 
 def look_up_in_file(sample: Sample, path: str) -> Sampled:
@@ -215,11 +194,11 @@ def look_up_in_db(sample: Sample, view: View) -> Sampled:
     compacted, revision = compacted_revision(view), store_revision(view)
     matches = {}
     for row, write in sample.writes.items():
-        value = FileBuckets("", view).get(schema.KEY, row)
+        found = _write_at(view, row)
         must_have_row = compacted < write.mod_revision <= revision
-        if value and _decode_write(row, value) == write:
+        if found == write:
             matches[row] = Match.SAME
-        elif (value or must_have_row) and not is_deletion(write):
+        elif (found is not None or must_have_row) and not is_deletion(write):
             matches[row] = Match.DIFFERENT
         else:
             matches[row] = Match.UNKNOWN

@@ -36,11 +36,7 @@ async def look_up_in_member(sample: Sample, client: Client, timeout_s: float) ->
                 surviving_count += 1
                 matches[row] = _match_present_version(write, present)
     sampled = summarize(sample, matches)
-    return replace(
-        sampled,
-        lacks_every_key=sampled.match is Match.UNKNOWN and surviving_count == 0,
-        has_every_key=surviving_count == len(sample.writes),
-    )
+    return replace(sampled, lacks_every_key=sampled.match is Match.UNKNOWN and surviving_count == 0)
 
 
 def _match_at_its_revision(write: KeyValue, served: ServedKey | None) -> Match:

@@ -30,7 +30,7 @@ from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.server.storage import DataDir
 
 T = TypeVar("T")
-_remembered: Final[ContextVar[dict[Hashable, Any] | None]] = ContextVar("keys", default=None)
+_remembered: Final[ContextVar[dict[Hashable, Any]]] = ContextVar("keys")
 
 
 class SalvagedKeys(NamedTuple):
@@ -41,7 +41,7 @@ class SalvagedKeys(NamedTuple):
 @contextmanager
 def remembering_keys() -> Iterator[None]:
     """Let all surveys and plans in a block share the keys of each stopped copy."""
-    token = _remembered.set({})
+    token = _remembered.set(_remembered.get({}))
     try:
         yield
     finally:
@@ -50,8 +50,8 @@ def remembering_keys() -> Iterator[None]:
 
 def read_once(identity: Hashable, read: Callable[[], T]) -> T:
     """Return the result of `read`, or the remembered one. `identity` must change with the files; None if unknown."""
-    results = _remembered.get()
-    if results is None or identity is None:
+    results = _remembered.get({})
+    if identity is None:
         return read()
     if identity not in results:
         results[identity] = read()

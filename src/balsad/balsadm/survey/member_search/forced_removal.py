@@ -43,12 +43,15 @@ def removed_by_force(
     survivor = next((member for member in members if f"{member.member.ID:x}" in remaining_ids), None)
     if survivor is None:
         return []
-    was_restarted = _was_restarted(session, survivor, since=before.at)
-    if isinstance(was_restarted, Unknown):
-        return was_restarted
-    if not was_restarted:  # the flag takes effect only at a start
-        return []
-    return _still_absent(before, current)
+    connection = session.connection
+    try:
+        metrics, _ = fetch_metrics(connection.metrics_url(survivor.name, survivor.endpoint), page_tls(connection))
+        recorded_at = datetime.fromisoformat(before.at).timestamp()
+    except (OSError, HTTPException, ValueError) as error:
+        return Unknown(why_unreachable(error))
+    if (started_at := metrics.value("process_start_time_seconds")) is None:
+        return Unknown("no process_start_time_seconds")
+    return _still_absent(before, current) if started_at > recorded_at else []  # the flag takes effect only at a start
 
 
 def _still_absent(before: Membership, current: Membership) -> list[KnownMember]:
@@ -73,16 +76,3 @@ def _last_removal(recorded: Sequence[Membership], current: Membership) -> tuple[
 
 def _ids_of(membership: Membership) -> set[str]:
     return {member.id for member in membership.members}
-
-
-def _was_restarted(session: ClusterSession, member: MemberStatus, *, since: str) -> bool | Unknown:
-    """Read from the member's metrics whether it was started after this ISO time."""
-    connection = session.connection
-    try:
-        metrics, _ = fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))
-        started_at = metrics.value("process_start_time_seconds")
-        if started_at is None:
-            return Unknown("no process_start_time_seconds")
-        return started_at > datetime.fromisoformat(since).timestamp()
-    except (OSError, HTTPException, ValueError) as error:
-        return Unknown(why_unreachable(error))

@@ -52,10 +52,10 @@ def judge_gap(facts: Facts, name: str, revision: int) -> Facts:
         # The cluster has the writes, so only this member needs a repair.
         divergence = Divergence(other=voters_ahead[0].name, revision=revision, is_outvoted=True)
         return replace(facts, behind={name: divergence})
-    return replace(facts, rivals=(*facts.rivals, *map(_as_rival, ahead)))
+    return replace(facts, rivals=(*facts.rivals, *map(as_rival, ahead)))
 
 
-def _as_rival(member: MemberFacts) -> Rival:
+def as_rival(member: MemberFacts) -> Rival:
     return Rival(
         name=member.name,
         endpoint=member.endpoint,

@@ -62,8 +62,7 @@ def _with_unexplained_endpoints(
     for url in _unadvertised(facts, facts.endpoints):
         result = results[url]
         if isinstance(result, ServerReport):
-            leads_to_rival = url in rival_endpoints or result.id in rival_ids
-            if not leads_to_rival:
+            if result.id not in rival_ids:
                 cluster_ids[url] = f"{result.id.cluster_id:x}"
         elif are_given_by_operator:
             unread.append(Unread(source="endpoints", about=url, reason=result.reason, is_fault=False))

@@ -19,7 +19,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
-from enum import Enum, auto
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -69,22 +68,17 @@ class Roster:
 def take_roster(session: ClusterSession, cluster: ClusterClient, gone: Collection[str] = ()) -> Roster:
     """Determine the members. The hosts of those in `gone` are not contacted. Raises Problem, OSError."""
     search = RosterSearch(session, cluster, gone)
-    if roster := _from_quorum(search):
-        return roster
-    evidence = search.visit_hosts()
-    if roster := _from_newest_list(session, evidence, gone):
-        return roster
-
+    roster = _search_lists(session, search, gone)
     has_local_member = session.connection.detected is not None
-    if has_local_member and not evidence.record.members and not evidence.data:
+    if roster is None and has_local_member and not search.evidence.record.members and not search.evidence.data:
         # If this machine has lost its address, no endpoint leads to its data. Its own files still name its peers.
         search.adopt_local_list()
-        if roster := _from_quorum(search):
-            return roster
-        evidence = search.visit_hosts()
-        if roster := _from_newest_list(session, evidence, gone):
-            return roster
-    return _build_roster(evidence, salvage_member_list(evidence.data))
+        roster = _search_lists(session, search, gone)
+    return roster or _build_roster(search.evidence, salvage_member_list(search.evidence.data))
+
+
+def _search_lists(session: ClusterSession, search: RosterSearch, gone: Collection[str]) -> Roster | None:
+    return _from_quorum(search) or _from_newest_list(session, search.visit_hosts(), gone)
 
 
 def _from_quorum(search: RosterSearch) -> Roster | None:
@@ -165,9 +159,7 @@ def _without_obsolete_entries(listed: Membership, existing_ids: set[str]) -> lis
     A restore by etcd 3.4 leaves the old members in the db file, beside the new ones.
     """
     existing = [member for member in listed.members if member.id in existing_ids]
-    doubtful = [member for member in listed.members if member.id not in existing_ids]
-    obsolete = [member for member in doubtful if is_among(member, existing)]
-    return [member for member in listed.members if member not in obsolete]
+    return [member for member in listed.members if member in existing or not is_among(member, existing)]
 
 
 def with_recorded_members(
@@ -249,17 +241,13 @@ def _has_conflicting_log(evidence: RosterEvidence, data: FoundData, our_cluster_
 # If the logs prove that `listed` is complete, only the endpoints that the operator has given still count.
 
 
-class _LeadKind(Enum):
-    ENDPOINT = auto()
-    LIST_ENTRY = auto()
-    NAME = auto()
-
-
 def find_unexamined_hosts(
     session: ClusterSession, evidence: RosterEvidence, listed: Membership, members: Sequence[KnownMember]
 ) -> list[tuple[KnownMember, Problem]]:
     """Apply the table. `members` are those that are known to have started. The results have names for `--gone`."""
-    relevant_kinds = _relevant_kinds(session, evidence, listed)
+    may_be_incomplete = not _is_list_complete(evidence, listed)
+    # Detected endpoints may come from `initial-cluster`, which still has the members that were removed.
+    do_endpoints_count = may_be_incomplete or session.connection.detected is None
     former_members = _former_members(session, evidence, listed)
     unexplained_endpoints = set(evidence.surplus_endpoints(members)) & set(evidence.endpoints_without(former_members))
     started_ids = {member.id for member in members}
@@ -267,34 +255,17 @@ def find_unexamined_hosts(
 
     unexamined = []
     for lead, problem in evidence.unreachable.items():
-        kind = _kind_of(lead, evidence)
-        match kind:
-            case _LeadKind.ENDPOINT:
-                may_hide_member = lead.name in unexplained_endpoints
-                name = hostname_of(lead.name)
-            case _LeadKind.LIST_ENTRY:
-                may_hide_member = lead in listed.members and lead.id not in started_ids
-                name = lead.name or lead.id
-            case _LeadKind.NAME:
-                may_hide_member = lead.name not in known_names
-                name = lead.name
-        if may_hide_member and kind in relevant_kinds:
-            unexamined.append((replace(lead, name=name), problem))
+        if lead.name in evidence.endpoints:  # such a lead has the URL as its name
+            if do_endpoints_count and lead.name in unexplained_endpoints:
+                unexamined.append((replace(lead, name=hostname_of(lead.name)), problem))
+            continue
+        if lead.id:
+            may_hide_member = lead in listed.members and lead.id not in started_ids
+        else:
+            may_hide_member = lead.name not in known_names
+        if may_hide_member and may_be_incomplete:
+            unexamined.append((replace(lead, name=lead.name or lead.id), problem))
     return unexamined
-
-
-def _kind_of(lead: KnownMember, evidence: RosterEvidence) -> _LeadKind:
-    if lead.name in evidence.endpoints:  # such a lead has the URL as its name
-        return _LeadKind.ENDPOINT
-    return _LeadKind.LIST_ENTRY if lead.id else _LeadKind.NAME
-
-
-def _relevant_kinds(session: ClusterSession, evidence: RosterEvidence, listed: Membership) -> set[_LeadKind]:
-    if not _is_list_complete(evidence, listed):
-        return set(_LeadKind)
-    # Detected endpoints may come from `initial-cluster`, which still has the members that were removed.
-    has_given_endpoints = session.connection.detected is None
-    return {_LeadKind.ENDPOINT} if has_given_endpoints else set()
 
 
 def _is_list_complete(evidence: RosterEvidence, listed: Membership) -> bool:

@@ -14,9 +14,9 @@ from typing import NamedTuple
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember, Membership, newest
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
 from balsad.balsadm.survey.member_files.positions import DataPosition
 
 
@@ -30,11 +30,6 @@ class FoundData:
     position: DataPosition
     is_exact: bool
     """False if only its name or port fits the lead, so that it may belong to a neighbour."""
-
-    @property
-    def directory(self) -> tuple[str, str]:
-        """Its ssh address and its path. Several leads may point to one directory."""
-        return self.host.ssh, self.host.data_dir
 
     @property
     def cluster_id(self) -> str:
@@ -55,15 +50,6 @@ class FoundData:
         position = self.position
         index = max(position.begins, position.changed)  # the start of the log, or its last membership change
         return Membership(cluster_id=self.cluster_id, index=index, members=position.members, source=self.host.name)
-
-
-@dataclass(frozen=True, slots=True)
-class RebuildReading:
-    """What the file `balsad-settled` in a data directory says about the start of its cluster."""
-
-    data: FoundData
-    revision: int | Unknown | None
-    """The revision at which balsadm has rebuilt the cluster; None if this directory records no rebuild."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -87,8 +73,6 @@ class RosterEvidence:
     """The leads whose hosts respond, but could not be searched, for example for lack of a permission."""
     installed_names: Mapping[str, str] = field(default_factory=dict)
     """By member ID: the names in the settings on the hosts."""
-    rebuilds: Sequence[RebuildReading] = ()
-    """Read only if there are several clusters."""
     local_endpoints: tuple[str, ...] = ()
     """From `initial-cluster` of this machine's member. Set only if the given endpoints have led to no member."""
     local_list: Membership | None = None
@@ -113,13 +97,6 @@ class RosterEvidence:
     def intact_data(self, cluster_id: str) -> list[FoundData]:
         """List a cluster's data directories that have a readable log."""
         return [data for data in self.data if data.position.has_log and data.cluster_id == cluster_id]
-
-    def rebuilt_at(self, cluster_id: str) -> int | Unknown | None:
-        """Return the revision of a cluster's last rebuild, if any. One directory that records it is enough."""
-        results = [reading.revision for reading in self.rebuilds if reading.data.cluster_id == cluster_id]
-        if revisions := [result for result in results if isinstance(result, int)]:
-            return max(revisions)
-        return next((result for result in results if isinstance(result, Unknown)), None)
 
     def removed_ids(self, cluster_id: str) -> set[str]:
         return {member_id for data in self.intact_data(cluster_id) for member_id in data.position.removed}
@@ -190,8 +167,8 @@ class _Support(NamedTuple):
     servers_in_cluster_file: int
     """How many of its `servers` were found at an endpoint or a host that the cluster file names."""
     servers: int
-    rebuilt_at: int
-    """The revision of its last known rebuild, or 0. The cluster that it replaced may survive on a removed member."""
+    rebuilds: int
+    """How often its revision was raised. The cluster that a rebuild has replaced may survive on a removed member."""
     listed_members: int
 
 
@@ -200,10 +177,8 @@ def newest_list(evidence: RosterEvidence) -> Membership:
     support = {cluster_id: _support(evidence, cluster_id) for cluster_id in evidence.cluster_ids()}
     if not support:
         return Membership()
-    highest = max(support.values())
-    best_ids = [cluster_id for cluster_id in support if support[cluster_id] == highest]
-    best_id = evidence.record.cluster_id if evidence.record.cluster_id in best_ids else best_ids[0]
-    if not _may_be_ours(evidence, highest):
+    best_id = max(support, key=lambda cluster_id: (support[cluster_id], cluster_id == evidence.record.cluster_id))
+    if not _may_be_ours(evidence, support[best_id]):
         return Membership()
     return _newest_list_of(evidence, best_id)
 
@@ -221,20 +196,13 @@ def _may_be_ours(evidence: RosterEvidence, support: _Support) -> bool:
 
 def tied_cluster_id(evidence: RosterEvidence, selected: Membership) -> str:
     """Return the ID of another cluster that has writes and as much support as the selected one; or an empty string."""
-    if not selected.cluster_id:
-        return ""
-    if selected.cluster_id == evidence.id_in_cluster_file:
-        return ""  # the cluster file has decided
-    with_writes = [data for data in evidence.data if data.is_exact and data.position.has_writes]
-    for data in with_writes:
-        if _is_of_other_cluster(data, selected) and _is_tied(evidence, selected, data):
-            return data.cluster_id
+    if selected.cluster_id in ("", evidence.id_in_cluster_file):
+        return ""  # there is no cluster, or the cluster file has decided
+    for cluster_id in sorted(set(evidence.cluster_ids()) - {selected.cluster_id}):
+        for data in evidence.intact_data(cluster_id):
+            if data.is_exact and data.position.has_writes and _is_tied(evidence, selected, data):
+                return cluster_id
     return ""
-
-
-def _is_of_other_cluster(data: FoundData, selected: Membership) -> bool:
-    has_readable_id = data.position.cluster_id != 0
-    return has_readable_id and data.cluster_id != selected.cluster_id
 
 
 def _is_tied(evidence: RosterEvidence, selected: Membership, other: FoundData) -> bool:
@@ -243,9 +211,6 @@ def _is_tied(evidence: RosterEvidence, selected: Membership, other: FoundData) -
     All else being equal, {n1, n2, n3} wins against a cluster of only n3, but is tied with a cluster of only n4.
     """
     ours, theirs = _support(evidence, selected.cluster_id), _support(evidence, other.cluster_id)
-    if isinstance(evidence.rebuilt_at(other.cluster_id), Unknown):
-        # It may be the later rebuild, so only the stronger criteria can decide against it.
-        return ours._replace(rebuilt_at=0, listed_members=0) == theirs._replace(rebuilt_at=0, listed_members=0)
     if is_among(evidence.owner_of(other), selected.members):
         return ours == theirs
     return ours._replace(listed_members=0) == theirs._replace(listed_members=0)
@@ -271,13 +236,12 @@ def _support(evidence: RosterEvidence, cluster_id: str) -> _Support:
     server_ids |= {data.member_id for data in exact_directories}
     ids_in_file = {response.responder_id for response in responses if response.source in evidence.endpoints}
     ids_in_file |= {data.member_id for data in exact_directories if _is_in_cluster_file(evidence, data)}
-    rebuilt_at = evidence.rebuilt_at(cluster_id)
     return _Support(
         has_id_of_cluster_file=cluster_id == evidence.id_in_cluster_file,
         is_identified=bool(server_ids) or cluster_id == evidence.record.cluster_id,
         has_writes=not directories or any(data.position.has_writes for data in directories),
         servers_in_cluster_file=len(ids_in_file),
         servers=len(server_ids),
-        rebuilt_at=rebuilt_at if isinstance(rebuilt_at, int) else 0,  # `_is_tied` allows for an unknown one
+        rebuilds=max((data.position.db_revision // REVISIONS_AHEAD for data in exact_directories), default=0),
         listed_members=len(_newest_list_of(evidence, cluster_id).members),
     )

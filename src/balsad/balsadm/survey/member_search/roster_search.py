@@ -20,13 +20,11 @@ from dataclasses import dataclass, field, replace
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
-from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.salvage import salvage
-from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import PermissionMissing
@@ -38,7 +36,6 @@ from balsad.balsadm.survey.member_files.positions import read_positions, stored_
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_evidence import (
     FoundData,
-    RebuildReading,
     RosterEvidence,
     newest_list,
     only_named,
@@ -63,7 +60,7 @@ class RosterSearch:
         # Prefer the records of the cluster whose ID the cluster file has.
         own_records = [record for record in session.recorded if session.recorded_id in ("", record.cluster_id)]
         records = own_records or session.recorded
-        self._evidence = RosterEvidence(
+        self.evidence = RosterEvidence(
             given_endpoints=tuple(session.connection.endpoints),
             host_names=tuple(config.settings.get("hosts", {})) if config else (),
             id_in_cluster_file=session.recorded_id,
@@ -74,15 +71,15 @@ class RosterSearch:
 
     def ask_servers(self) -> RosterEvidence:
         """Ask the endpoints, and then the members that they list, until no new address turns up."""
-        self._ask([*self._evidence.endpoints, *self._session.other_urls])
+        self._ask([*self.evidence.endpoints, *self._session.other_urls])
         has_asked_new_address = True
         while has_asked_new_address:
             has_asked_new_address = self._ask(self._member_urls())
-        return self._evidence
+        return self.evidence
 
     def is_confirmed_by_quorum(self, listed: Membership) -> bool:
         """Whether this is the list of the right cluster, and that serves. No host needs a visit then."""
-        evidence = self._evidence
+        evidence = self.evidence
         # A member that has formed a cluster of its own has a quorum too, but does not explain the other endpoints.
         if evidence.id_in_cluster_file != listed.cluster_id and evidence.surplus_endpoints(listed.members):
             return False
@@ -90,7 +87,7 @@ class RosterSearch:
         return bool(urls) and bool(self._cluster.serving(urls))
 
     def _member_urls(self) -> list[str]:
-        return [url for member in newest_list(self._evidence).members for url in routes.member_urls(member.client_urls)]
+        return [url for member in newest_list(self.evidence).members for url in routes.member_urls(member.client_urls)]
 
     def _ask(self, urls: Iterable[str]) -> bool:
         """Get the member lists at these URLs. Returns False if all were asked before."""
@@ -98,8 +95,8 @@ class RosterSearch:
         if not new:
             return False
         self._asked_addresses.update(map(address_of, new))
-        responses = [*self._evidence.responses, *self._cluster.memberships(new)]
-        self._evidence = _with_rebuilds(replace(self._evidence, responses=responses))
+        responses = [*self.evidence.responses, *self._cluster.memberships(new)]
+        self.evidence = replace(self.evidence, responses=responses)
         return True
 
     # ---- on the hosts
@@ -107,18 +104,18 @@ class RosterSearch:
     def visit_hosts(self) -> RosterEvidence:
         """Follow all leads. If they yield no member, follow those in the members' settings too."""
         self._follow_leads()
-        if not known_members(self._evidence):
+        if not known_members(self.evidence):
             self._add_leads_from_settings()
             self._follow_leads()
-        return self._evidence
+        return self.evidence
 
     def _add_leads_from_settings(self) -> None:
         """Take the members that `initial-cluster` names: on this machine, or else on the endpoints' hosts."""
         connection = self._session.connection
         if connection.detected is not None:  # the cluster was found through this machine's member
             if not connection.detected.stored_members:  # it may be in a crash loop on an empty directory
-                endpoints = self._evidence.local_endpoints + connection.detected.initial_endpoints
-                self._evidence = replace(self._evidence, local_endpoints=endpoints)
+                endpoints = self.evidence.local_endpoints + connection.detected.initial_endpoints
+                self.evidence = replace(self.evidence, local_endpoints=endpoints)
         elif connection.statefulset is None:
             self._configured = configured_members(self._session)
 
@@ -129,13 +126,13 @@ class RosterSearch:
         """
         detected = self._session.connection.detected
         assert detected is not None
-        self._evidence = replace(self._evidence, local_list=Membership(members=only_named(detected.stored_members)))
+        self.evidence = replace(self.evidence, local_list=Membership(members=only_named(detected.stored_members)))
 
     def _follow_leads(self) -> None:
         """Visit hosts in rounds, until the lists that were found name no new one."""
-        while leads := next_leads(self._evidence, configured=self._configured, visited=self._visited, gone=self._gone):
+        while leads := next_leads(self.evidence, configured=self._configured, visited=self._visited, gone=self._gone):
             self._visited += leads
-            self._evidence = _with_rebuilds(self._with_hosts(self._evidence, leads))
+            self.evidence = self._with_hosts(self.evidence, leads)
             self._ask(self._member_urls())
 
     def _with_hosts(self, evidence: RosterEvidence, leads: list[KnownMember]) -> RosterEvidence:
@@ -158,17 +155,6 @@ class RosterSearch:
             (position,) = read_positions([host], or_ask=self._cluster)
             data.append(FoundData(lead, host, position, is_exact=True))
         return replace(evidence, data=data, installed_names=names, unreachable=unreachable, unreadable=unreadable)
-
-
-def _with_rebuilds(evidence: RosterEvidence) -> RosterEvidence:
-    """If there are several clusters, read from each new directory when it was rebuilt. That breaks ties among them."""
-    if len(evidence.cluster_ids()) < 2:
-        return evidence
-    by_directory = {reading.data.directory: reading for reading in evidence.rebuilds}
-    for data in evidence.data:
-        if data.is_exact and data.position.has_log and data.directory not in by_directory:
-            by_directory[data.directory] = RebuildReading(data, read_rebuild_revision(data.host))
-    return replace(evidence, rebuilds=list(by_directory.values()))
 
 
 # ---- where to look next
@@ -285,17 +271,6 @@ def _installed_name(evidence: RosterEvidence, lead: KnownMember, installation: I
         name = installation.server.name
     name = supervisor_of(installation.host).resolve_name(name)
     return None if name in evidence.endpoints else name  # the lead for an endpoint has only its URL as a name
-
-
-def read_rebuild_revision(host: MemberHost) -> int | Unknown | None:
-    """Return the revision at which balsadm has rebuilt this data; None if the directory records no rebuild."""
-    try:
-        origin = read_origin(host)
-    except Problem as problem:
-        return Unknown(problem.id)
-    if origin is None or origin.has_unreadable_record:
-        return Unknown("unreadable record")
-    return None if origin.record is None else origin.record.rebuilt_at
 
 
 def salvage_member_list(directories: Sequence[FoundData]) -> Membership:

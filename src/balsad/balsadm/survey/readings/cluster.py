@@ -440,10 +440,6 @@ class Facts:
     def divergent_members(self) -> list[MemberFacts]:
         return [member for member in self.members if member.name in self.divergent]
 
-    def peer_of(self, member: MemberFacts) -> str:
-        """The leader's name if this member is known to run; otherwise empty."""
-        return self.leader.name if self.leader is not None and member.health.is_running else ""
-
     def etcdctl(self, *arguments: str, endpoints: Sequence[str] = ()) -> str:
         """An etcdctl command that acts on this cluster; by default through its healthy voters."""
         healthy = [member.endpoint for member in self.voters if member.health is Health.HEALTHY]

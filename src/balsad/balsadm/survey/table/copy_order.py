@@ -48,7 +48,7 @@ def is_outdated(copy: DataCopy, current: CurrentData) -> bool:
 def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     """Whether the operator or a repair has chosen against the copy. An unknown revision or time shows no choice."""
     choices = current.choices
-    is_declined_individually = copy.mark in choices.marks
+    is_declined_individually = copy.mark in choices.marks | choices.earlier_marks
     if is_declined_individually and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
     if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:

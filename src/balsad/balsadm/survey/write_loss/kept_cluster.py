@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from balsad.balsadm.survey.member_files.histories import Match, compare_logs, was_removed_by_quorum
+from balsad.balsadm.survey.member_files.histories import Match, is_prefix, may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss
@@ -47,26 +47,24 @@ class KeptCluster(Kept):
 
     def may_have_left_behind(self, position: DataPosition) -> bool:
         """--force-new-cluster removes the other members without their knowledge, and without their last writes."""
-        if not self.is_former_member or position.has_own_removal or f"{position.member_id:x}" in position.removed:
+        if not self.is_former_member or position.has_own_removal:
             return False
-        if len(position.voters) == 1:
-            return False  # a learner has only what its single voter has sent
-        if was_removed_by_quorum(position, self.cluster_id, self.member_ids):
-            return False
-        return position.has_writes and not (self.has_last_write and position.has_exact_revision)
+        # That flag keeps one voter. A learner has only what its single voter has sent.
+        may_be_forced = len(position.voters & self.member_ids) <= 1 and len(position.voters) != 1
+        return may_be_forced and not (self.has_last_write and position.has_exact_revision)
 
     def is_conclusive(self, position: DataPosition) -> bool:
         if position.is_reported:
             return True  # the files of a running pod cannot be read, so its history stays UNKNOWN
-        # Members that were restored from different snapshots share a log, so a readable db file must agree too.
-        is_db_accounted_for = self.has_last_write or not position.has_db or bool(position.db_reason)
-        if not is_db_accounted_for or not position.has_log or self.may_have_left_behind(position):
+        if self.may_have_left_behind(position):
             return False
+        if position.has_intact_db and not self.has_last_write:
+            return False  # members that were restored from different snapshots share a log
         log = self.read_log()
-        match = Match.UNKNOWN if log is None else compare_logs(log, position)
-        if not position.has_db and not position.db_reason and position.begins > 0:  # its log cannot be applied
-            return match is not Match.DIFFERENT
-        return match is Match.SAME and not position.is_log_truncated
+        is_db_missing = not position.has_db and not position.db_reason
+        if is_db_missing and position.begins > 0:  # it has no data, because its log cannot be applied
+            return log is None or may_share_history(log, position)
+        return log is not None and is_prefix(position, log)
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:

@@ -4,11 +4,11 @@
     kept_snapshot.py   a backup, a snapshot file or salvaged data, from which a new cluster is made
     kept_cluster.py    the running cluster, from which one member is removed or replaced
 
-For example, a snapshot ends at revision 100, and a member has reached 120. If the member has the snapshot's last write,
-its `history` is the SAME, and the snapshot `lacks` revisions 101 to 120. If it has another write at revision 100, its
-history is DIFFERENT, and all its writes are lost. UNKNOWN is counted like SAME, and the plan says that it is uncertain.
+For example, a survivor's log ends at index 100, and a member's at 120. If the logs agree, the member's `history` is the
+SAME, and the survivor `lacks` its last 20 entries. If they contradict each other, its history is DIFFERENT, and all its
+writes are lost. UNKNOWN is counted like SAME, and the plan says that it is uncertain unless the keys decide.
 
-A `position` is what one member's files show. The answers are estimates from the little that kept_evidence.py reads.
+A `position` is what one member's files show. The answers are cheap, because the data gate repeats them in the outage.
 """
 
 from __future__ import annotations
@@ -112,8 +112,7 @@ def whole_history(position: DataPosition) -> Loss | None:
     if not position.has_writes:
         return None
     if not position.has_known_revision:  # its db cannot be read
-        has_whole_log = position.begins == 0
-        return member_loss(position, LossKind.ENTRIES, len(position.writes) if has_whole_log else position.index)
+        return member_loss(position, LossKind.ENTRIES, position.begins + len(position.writes))
     # The first write to a key has revision 2. Writes to users and leases have none.
     count = max(position.revision - 1, len(position.writes))
     loss = member_loss(position, LossKind.HISTORY, count, min(2, position.revision))

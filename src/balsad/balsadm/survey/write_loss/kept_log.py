@@ -16,8 +16,7 @@ from dataclasses import dataclass, field
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
-    may_share_history,
-    revisions_fit_indexes,
+    have_one_history,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_entries, lost_revisions, whole_history
@@ -28,18 +27,17 @@ from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 class KeptLog(Kept):
     """The data of one member, the source, from which a new cluster is made.
 
-    the member                                          history         loses
-    its sampled writes differ from the source's         DIFFERENT
-    has no readable log                                 by the samples  at least the revisions above the source's
-    its log contradicts the source's (histories.py)     DIFFERENT
-    its db file is ahead of its log and of the source   by the samples  the revisions above the source's
-    its log ends no later than the source's             by the samples  nothing
-    it or the source only reports its position          by the samples  the revisions above the source's
-    its log overlaps the source's                       by the samples  the writes after the last common entry
-    has no readable db file                             by the samples  all its writes
-    anything else                                       by the samples  at most the revisions above the source's db
+    the member                                          loses
+    has another history                                 all its writes
+    has no readable log                                 at least the revisions above the source's
+    its db file is ahead of its log and of the source   the revisions above the source's
+    its log ends no later than the source's             nothing
+    it or the source only reports its position          the revisions above the source's
+    its log overlaps the source's                       the writes after the last common entry
+    has no readable db file                             all its writes
+    anything else                                       at most the revisions above the source's db
 
-    Without samples, the history is the SAME: they are left out if the logs share a request, or there are no keys.
+    The logs decide the history (histories.py), or else the samples.
     """
 
     source: DataPosition
@@ -48,9 +46,7 @@ class KeptLog(Kept):
     follows_newest: bool = False
     """Whether the source is chosen again once all members have stopped, so that any of them may become it."""
     samples: Mapping[str, Match] = field(default_factory=dict)
-    """By name, whether the source has a member's sampled writes. Set if it `needs_samples`, or they are unreadable."""
-    confirmed: frozenset[str] = frozenset()
-    """The names of the members whose logs and samples agree with the source."""
+    """By name, whether the source has a member's sampled writes. Only the members with writes have an entry."""
 
     def is_source(self, position: DataPosition) -> bool:
         return position.name == self.source.name
@@ -60,26 +56,17 @@ class KeptLog(Kept):
             return True  # it has only its log, which `lacks` compares
         if self._are_files_in_use(position):
             return True  # they cannot be read, so its history stays UNKNOWN
-        # A member can have the source's log and yet more keys. Its revision is then too high for its index.
-        return position.name in self.confirmed and revisions_fit_indexes(position, self.source)
+        # A member can have the source's log and yet other keys, so an intact db file must agree too.
+        db_agrees = bool(position.db_reason) or self.samples.get(position.name) is Match.SAME
+        return db_agrees and have_one_history(position, self.source)
 
     def _are_files_in_use(self, position: DataPosition) -> bool:
         """Whether the member or the source is a running pod, which only reports its position."""
         return position.is_reported or self.source.is_reported
 
-    def needs_samples(self, position: DataPosition) -> bool:
-        """Whether it has keys, and the logs leave its history open."""
-        is_unchanged_source = self.is_source(position) and position.end == self.source.end
-        if position.revision <= 1 or is_unchanged_source:
-            return False
-        if position.has_log:
-            return compare_logs(self.source, position) is Match.UNKNOWN
-        return True
-
     def history(self, position: DataPosition) -> Match:
-        if position.has_log and not may_share_history(self.source, position):
-            return Match.DIFFERENT
-        return self.samples.get(position.name, Match.SAME)
+        by_logs = compare_logs(self.source, position) if position.has_log else Match.UNKNOWN
+        return self.samples.get(position.name, Match.SAME) if by_logs is Match.UNKNOWN else by_logs
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""

@@ -1,11 +1,7 @@
-"""`KeptSnapshot`: estimates what each member loses if a new cluster is made from a snapshot. It reads nothing.
+"""`KeptSnapshot`: the revisions that each member loses if a new cluster is made from a snapshot. It reads nothing.
 
-A restore asks this before it discards the members' data. For a snapshot at revision 100:
-
-    the member                                                 history     loses
-    is at 120, and has the snapshot's last write               SAME        revisions 101 to 120
-    is at 120, and has another write at 100                    DIFFERENT   all its writes
-    is at 90                                                   UNKNOWN     what its keys show
+With a snapshot at revision 100, a member at 120 loses revisions 101 to 120. Whether its earlier writes are those of the
+snapshot stays UNKNOWN here: the plan always compares their keys.
 
 A `position` is what one member's files show. The `mark` is the journal's summary of the snapshot. A *salvaged* snapshot
 was made of a member's damaged files: it either `has_all_of` that member, or `is_partial`.
@@ -18,10 +14,10 @@ from dataclasses import dataclass, replace
 
 from balsad.balsadm.survey.member_files.histories import (
     Match,
-    compare_logs,
+    is_prefix,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_revisions, member_loss, whole_history
+from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_revisions, member_loss
 from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark, compare_auth, compare_leases
 
@@ -34,15 +30,19 @@ class KeptSnapshot(Kept):
     """
 
     mark: SnapshotMark
-    verdicts: Sequence[tuple[DataPosition, Match]]
-    """Whether each member has the snapshot's last write. The methods accept only the positions listed here."""
+    positions: Sequence[DataPosition]
+    """Of all members whose data is discarded."""
 
     def is_source(self, position: DataPosition) -> bool:
         """Whether the snapshot was salvaged from this member without a loss."""
         return self.mark.has_all_of(position)
 
     def history(self, position: DataPosition) -> Match:
-        return next(verdict for other, verdict in self.verdicts if other == position)
+        return Match.UNKNOWN if self._has_other_data(position) and position.has_writes else Match.SAME
+
+    def _has_other_data(self, position: DataPosition) -> bool:
+        """Whether it has a readable db file, and is not the source. `can_compare` covers the unreadable ones."""
+        return position.has_known_revision and not self.is_source(position)
 
     def may_have_left_behind(self, position: DataPosition) -> bool:
         """A member below the snapshot's revision may lag, or may have started again from older data."""
@@ -50,12 +50,8 @@ class KeptSnapshot(Kept):
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        if self.is_source(position):
+        if not self._has_other_data(position):
             return None
-        if not position.has_known_revision:
-            return None  # its db file is unreadable; `can_compare` says whether that may hide a loss
-        if self.history(position) is Match.DIFFERENT:
-            return whole_history(position)
         loss = lost_revisions(position, max(1, self.mark.revision))
         auth, leases = (verdict is Match.DIFFERENT for verdict in self._compare_auth_and_leases(position))
         if auth or leases:
@@ -64,21 +60,10 @@ class KeptSnapshot(Kept):
 
     def covers_only_keys(self, position: DataPosition) -> bool:
         """Whether `lacks` may omit changes to users, roles and leases, because they could not be compared."""
-        if self.history(position) is Match.DIFFERENT:  # everything is already stated as lost
-            return False
-        return Match.UNKNOWN in self._compare_auth_and_leases(position)
+        return self._has_other_data(position) and Match.UNKNOWN in self._compare_auth_and_leases(position)
 
     def _compare_auth_and_leases(self, position: DataPosition) -> tuple[Match, Match]:
-        """Return the verdicts on the member's users and roles, and on its leases."""
-        mark = self.mark
-        if position.revision < mark.revision:
-            # A member that is behind has nothing newer, except perhaps users and roles.
-            has_newer_auth = mark.state.is_auth_known and position.state.auth_revision > mark.state.auth_revision
-            auth = compare_auth(mark, position) if has_newer_auth else Match.SAME
-            return auth, Match.SAME
-        if mark.has_all_of(position):
-            return Match.SAME, Match.SAME
-        return compare_auth(mark, position), compare_leases(mark, position)
+        return compare_auth(self.mark, position), compare_leases(self.mark, position)
 
     def follows(self, position: DataPosition) -> bool:
         """Whether the kept data will also get the writes that the member accepts from now on."""
@@ -88,8 +73,6 @@ class KeptSnapshot(Kept):
         """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
             return True  # the only member was salvaged without a loss
-        if self.mark.is_partial:
-            return False
         return covers_newest([position for position in positions if self.can_compare(position)])
 
     def can_compare(self, position: DataPosition) -> bool:
@@ -102,5 +85,4 @@ class KeptSnapshot(Kept):
 
     def _is_part_of_salvaged_log(self, position: DataPosition) -> bool:
         """Whether the salvage has had all of the member's entries, so that its db file is not needed."""
-        salvaged = (log for log, _ in self.verdicts if self.mark.has_all_of(log))
-        return any(position.end <= log.end and compare_logs(log, position) is Match.SAME for log in salvaged)
+        return any(is_prefix(position, log) for log in self.positions if self.is_source(log))

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
-from balsad.balsadm.survey.member_files.histories import Match, compare_logs, revisions_fit_indexes
+from balsad.balsadm.survey.member_files.histories import Match, have_one_history
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history, write_mark
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind
@@ -140,15 +140,9 @@ def _add_to_group(position: DataPosition, groups: list[list[DataPosition]]) -> N
 
 def _is_covered_by(position: DataPosition, later: DataPosition) -> bool:
     """Whether the keys of `later` include everything that is lost with this member."""
-    has_intact_db = not later.db_reason
-    return has_intact_db and _have_one_history(position, later)
-
-
-def _have_one_history(position: DataPosition, later: DataPosition) -> bool:
-    """Whether the logs of two members agree, and their revisions fit those logs."""
     if position.is_reported and later.is_reported:  # running pods, which only report a status through the API
         return (position.cluster_id, position.term) == (later.cluster_id, later.term)
-    return compare_logs(position, later) is Match.SAME and revisions_fit_indexes(position, later)
+    return not later.db_reason and have_one_history(position, later)
 
 
 # ---- the estimate, corrected by the keys
@@ -166,56 +160,52 @@ class ComparedKept(Kept):
     estimate: Kept
     losses: Sequence[KeyLoss]
 
-    def _comparison_of(self, position: DataPosition) -> KeyLoss | None:
-        """Return the result for a member; None if its keys were not compared."""
-        return next((loss for loss in self.losses if position.name in loss.members), None)
+    def _comparisons_of(self, position: DataPosition) -> list[KeyLoss]:
+        """Return the one result for a member, or none if its keys were not compared."""
+        return [loss for loss in self.losses if position.name in loss.members]
+
+    def _has_other_history(self, position: DataPosition) -> bool:
+        return any(loss.is_other_history for loss in self._comparisons_of(position))
+
+    def _is_unchanged(self, position: DataPosition) -> bool:
+        """Whether it was compared, and has accepted no write since. A running pod has reported only its revision."""
+        marks = {write_mark(position), write_mark(replace(position, in_use_on=position.name))}
+        return any(marks.intersection(loss.write_marks) for loss in self.losses)
+
+    def _looks_like_earlier_state(self, position: DataPosition) -> bool:
+        """Whether later writes to the kept data can explain each difference from the member as it is now."""
+        was_earlier_state = any(loss.may_be_earlier_state for loss in self._comparisons_of(position))
+        return was_earlier_state and self._is_unchanged(position)
 
     def history(self, position: DataPosition) -> Match:
         """Whether the member and the kept data are states of one history."""
-        compared, estimated = self._comparison_of(position), self.estimate.history(position)
-        if compared is None:
-            return estimated
-        if estimated is Match.DIFFERENT or compared.is_other_history:  # each is a proof
+        estimated = self.estimate.history(position)
+        if estimated is Match.DIFFERENT or self._has_other_history(position):  # each is a proof
             return Match.DIFFERENT
-        if compared.may_be_deleted and compared.judgement is not Judgement.NOTHING:
-            return Match.UNKNOWN  # only the member has /jobs/0: that key is lost, or a client has deleted it
-        if (
-            compared.may_be_earlier_state
-            and _has_listed_keys(compared)
-            and self.estimate.may_have_left_behind(position)
-        ):
-            return Match.UNKNOWN  # a lost value that was overwritten looks like an earlier version of its key
-        if self._are_all_writes_accounted_for(position, compared):
-            return Match.SAME
+        for loss in self._comparisons_of(position):
+            # A lost value that was overwritten looks like an earlier version of its key.
+            may_be_overwritten = loss.may_be_earlier_state and loss.conflicts.count > 0
+            if loss.judgement is Judgement.POSSIBLE or may_be_overwritten:
+                return Match.UNKNOWN
+            # Its later writes are stated as lost, or will be kept.
+            if self._is_unchanged(position) or self.estimate.lacks(position) or self.estimate.follows(position):
+                return Match.SAME
         return estimated
-
-    def _are_all_writes_accounted_for(self, position: DataPosition, compared: KeyLoss) -> bool:
-        """Whether the comparison has seen all of the member's writes, or the fate of its newer ones is known."""
-        if _is_unchanged_since(compared, position):
-            return True
-        are_stated_as_lost = self.estimate.lacks(position) is not None
-        will_be_kept = self.estimate.follows(position)
-        return are_stated_as_lost or will_be_kept
 
     def lacks(self, position: DataPosition) -> Loss | None:
         """Return the member's lost writes; None if none are known."""
-        compared, estimated = self._comparison_of(position), self.estimate.lacks(position)
-        if compared is None:
-            return estimated
+        estimated = self.estimate.lacks(position)
         if is_proven_loss(estimated):
             return None if self._has_lost_no_key(position) else estimated
-        if compared.is_other_history:
+        if self._has_other_history(position):
             return whole_history(position)
-        if _looks_like_earlier_state(position, compared):
+        if estimated is not None and self._looks_like_earlier_state(position):
             return _without_revisions(estimated)
         return estimated
 
     def follows(self, position: DataPosition) -> bool:
         """Whether the kept data will also get the writes that the member accepts from now on."""
-        compared = self._comparison_of(position)
-        if compared is not None and compared.is_other_history:
-            return False
-        return self.estimate.follows(position)
+        return self.estimate.follows(position) and not self._has_other_history(position)
 
     def covers_only_keys(self, position: DataPosition) -> bool:
         """Whether `lacks` may omit changes to users, roles and leases. A lost entry without a key may be one."""
@@ -223,11 +213,10 @@ class ComparedKept(Kept):
 
     def _has_lost_no_key(self, position: DataPosition) -> bool:
         """Whether the kept data has every key of a member of another history, exactly as it is."""
-        compared = self._comparison_of(position)
-        if compared is None or position.is_reported or self.estimate.history(position) is not Match.DIFFERENT:
+        if self.estimate.history(position) is not Match.DIFFERENT or not self._looks_like_earlier_state(position):
             return False
-        has_nothing = compared.judgement is Judgement.NOTHING and not _has_listed_keys(compared)
-        return has_nothing and _looks_like_earlier_state(position, compared)
+        loss = self._comparisons_of(position)[0]
+        return loss.judgement is Judgement.NOTHING and loss.own.count + loss.conflicts.count == 0
 
     # ---- the keys change none of these answers
 
@@ -241,24 +230,8 @@ class ComparedKept(Kept):
         return self.estimate.witnesses(positions)
 
 
-def _has_listed_keys(compared: KeyLoss) -> bool:
-    return compared.own.count + compared.conflicts.count > 0
-
-
-def _without_revisions(loss: Loss | None) -> Loss | None:
+def _without_revisions(loss: Loss) -> Loss | None:
     """Keep only the lost changes to users, roles and leases, about which keys say nothing."""
-    if loss is None:
-        return None
     if loss.auth or loss.leases:
         return replace(loss, kind=LossKind.NO_KEYS, count=0, first_revision=0)
     return None
-
-
-def _looks_like_earlier_state(position: DataPosition, compared: KeyLoss) -> bool:
-    """Whether later writes to the kept data can explain each difference from the member as it is now."""
-    return compared.may_be_earlier_state and _is_unchanged_since(compared, position)
-
-
-def _is_unchanged_since(compared: KeyLoss, position: DataPosition) -> bool:
-    """Whether the member's last write is still the one that it had when its keys were compared."""
-    return write_mark(position) in compared.write_marks

@@ -190,15 +190,10 @@ class LostWrites:
 
     def _newly_uncertain(self, announced: LostWrites) -> list[str]:
         """List the members about whose data less is known than was announced."""
-        names = []
-        for name in self.unexamined:
-            is_newly_damaged = name in self.damaged and name not in announced.damaged
-            if name not in announced.unexamined or is_newly_damaged:
-                names.append(name)
-        for name in self.uncompared:
-            if name not in announced.uncompared and name not in announced.unexamined:
-                names.append(name)
-        return names
+        newly_damaged = set(self.damaged) - set(announced.damaged)
+        still_unexamined = set(announced.unexamined) - newly_damaged
+        names = [name for name in self.unexamined if name not in still_unexamined]
+        return names + [name for name in self.uncompared if name not in (*announced.uncompared, *announced.unexamined)]
 
     def _includes(self, loss: Loss) -> bool:
         if loss.kind == LossKind.NO_KEYS and loss.member in self.keys_only:

@@ -1,43 +1,38 @@
-"""`SnapshotMark`: a journal's summary of a snapshot, and its comparison with one member's files. Pure functions.
+"""`SnapshotMark`: a journal's summary of a snapshot, and its comparison with one member's users, roles and leases.
 
-A resumed restore must still know what the members lose, although the snapshot file may be gone. A db file stores each
-write as a *row* under its revision. A member that has the snapshot's last row is a later state of that snapshot.
+A resumed restore must still know what the members lose, although the snapshot file may be gone.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from enum import Enum, auto
 
-from balsad.balsadm.survey.member_files.auth_and_leases import MANY, StateMark
+from balsad.balsadm.survey.member_files.auth_and_leases import MANY, StateMark, read_state
 from balsad.balsadm.survey.member_files.histories import (
     Match,
 )
-from balsad.balsadm.survey.member_files.positions import DataPosition
-from balsad.server.storage import schema
+from balsad.balsadm.survey.member_files.positions import DataPosition, stored_members
+from balsad.server.offline.db_file import store_revision
+from balsad.server.storage.bolt import View
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotMark:
-    """Where a snapshot ends, and what shows that a member's data continues it. A snapshot has no cluster ID."""
+    """Where a snapshot ends. It has no cluster ID and no log, so only its keys show its history."""
 
     revision: int = 0
     member_ids: tuple[str, ...] = ()
-    last_row: str = ""
-    """The key of its newest row in the bucket `key`, in hexadecimal; empty if it has no rows."""
-    last_row_crc: int = 0
     is_partial: bool = False
     """Whether it was salvaged, and may lack writes below its revision."""
     salvaged_from: str = ""
     """The fingerprint of the files that it was salvaged from; empty for an ordinary snapshot."""
     state: StateMark = field(default_factory=StateMark)
     """Digests of its users, roles and leases."""
-    earlier: tuple[tuple[str, str], ...] = ()
-    """Only journals of earlier releases have it. The comparison of keys has replaced these verdicts."""
 
-    @property
-    def last_row_revision(self) -> int:
-        return schema.decode_revision(bytes.fromhex(self.last_row))[0] if self.last_row else 0
+    # ---- only the journals of earlier releases have these
+    last_row: str = ""
+    last_row_crc: int = 0
+    earlier: tuple[tuple[str, str], ...] = ()
 
     def has_all_of(self, position: DataPosition) -> bool:
         """Whether it was salvaged without a loss from the files as they are now."""
@@ -45,30 +40,15 @@ class SnapshotMark:
         return is_origin and not self.is_partial and position.db_revision <= self.revision
 
 
-class LastRow(Enum):
-    """What a member's db file has in the place of a snapshot's last row."""
-
-    EQUAL = auto()
-    OTHER = auto()
-    ABSENT = auto()
-    UNREAD = auto()
-    """The file has not reached that revision, or could not be read."""
-
-
-def continues_snapshot(mark: SnapshotMark, position: DataPosition, row: LastRow) -> Match:
-    """Decide from one member's files whether its history contains the snapshot.
-
-    Only the snapshot's last write, its last `row`, shows that. Without it, the comparison of all keys decides.
-    """
-    if mark.has_all_of(position):
-        return Match.SAME
-    if position.revision < max(1, mark.revision):
-        may_lag = position.has_known_revision and position.has_writes and len(position.voters) > 1
-        return Match.UNKNOWN if may_lag else Match.DIFFERENT
-    if row is LastRow.EQUAL or mark.revision <= 1:  # an empty snapshot has no row
-        return Match.SAME
-    is_missing = row is LastRow.ABSENT and mark.last_row_revision > position.compacted
-    return Match.DIFFERENT if is_missing or row is LastRow.OTHER else Match.UNKNOWN
+def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
+    """Summarize an open snapshot."""
+    return SnapshotMark(
+        revision=max(1, store_revision(view)),
+        member_ids=tuple(member.id for member in stored_members(view).members),
+        is_partial=is_partial,
+        salvaged_from=salvaged_from,
+        state=read_state(view).mark(),
+    )
 
 
 def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
@@ -78,13 +58,17 @@ def compare_auth(mark: SnapshotMark, position: DataPosition) -> Match:
         return Match.UNKNOWN
     if own.has_pending_auth:  # its log has a change that the digest does not cover
         return Match.DIFFERENT
-    is_behind = own.auth_revision < kept.auth_revision and position.revision <= mark.revision
-    return Match.SAME if own.auth_digest == kept.auth_digest or is_behind else Match.DIFFERENT
+    has_never_changed = own.auth_revision <= 1
+    if own.auth_digest == kept.auth_digest or has_never_changed:
+        return Match.SAME
+    return Match.UNKNOWN if own.auth_revision < kept.auth_revision else Match.DIFFERENT  # it may only lag
 
 
 def compare_leases(mark: SnapshotMark, position: DataPosition) -> Match:
     """Whether the snapshot has the same leases as a member of its history."""
     kept, own = mark.state, position.state
+    if position.revision < mark.revision:
+        return Match.SAME  # it has none that is newer
     if not kept.are_leases_known or not own.are_leases_known:
         return Match.UNKNOWN
     if kept.lease_digest != own.lease_digest:

@@ -19,11 +19,9 @@ from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import (
-    LastRow,
     SnapshotMark,
     compare_auth,
     compare_leases,
-    continues_snapshot,
 )
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
@@ -31,7 +29,6 @@ from balsad.server.storage import Backend, schema
 
 SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 MEMBERS = tuple(KnownMember(id=str(number), name=f"m{number}") for number in (1, 2, 3))
-OTHERS = (KnownMember(id="9", name="m9"),)
 STATE = StateMark(auth_revision=5, auth_digest="a", lease_digest="l")
 
 
@@ -39,7 +36,7 @@ def row(revision: int) -> bytes:
     return revision.to_bytes(8) + b"_" + bytes(8)
 
 
-MARK = SnapshotMark(revision=17, member_ids=("1", "2", "3"), last_row=row(17).hex(), state=STATE)
+MARK = SnapshotMark(revision=17, member_ids=("1", "2", "3"), state=STATE)
 
 
 def log(index: int = 20, **fields) -> DataPosition:
@@ -123,7 +120,6 @@ def test_a_member_is_compared_with_a_log(case: tuple) -> None:
     position, samples, history, loss = case
     kept = KeptLog(SOURCE, samples={"m2": samples} if samples else {})
 
-    assert kept.needs_samples(position) == bool(samples)
     assert (kept.history(position), describe(kept.lacks(position))) == (history, loss)
 
 
@@ -140,27 +136,23 @@ SALVAGED = replace(MARK, salvaged_from="files")
 
 @cases(
     {
-        "salvaged": (SALVAGED, log(fingerprint="files", revision=30), LastRow.UNREAD, SAME, None),
-        "changed since": (SALVAGED, log(25, fingerprint="later"), LastRow.EQUAL, SAME, ("exact", 18, 22)),
+        "salvaged": (SALVAGED, log(fingerprint="files", revision=30), SAME, None),
+        "changed since": (SALVAGED, log(25, fingerprint="later"), UNKNOWN, ("exact", 18, 22)),
         "salvaged in part": (
-            *(replace(SALVAGED, is_partial=True), log(fingerprint="files", revision=30), LastRow.EQUAL),
-            *(SAME, ("at-most", 18, 30)),
+            *(replace(SALVAGED, is_partial=True), log(fingerprint="files", revision=30)),
+            *(UNKNOWN, ("at-most", 18, 30)),
         ),
-        "behind": (MARK, log(9), LastRow.UNREAD, UNKNOWN, None),
-        "behind, and alone": (MARK, log(9, members=OTHERS), LastRow.UNREAD, DIFFERENT, ("history", 5)),
-        "empty snapshot": (replace(MARK, revision=1), log(), LastRow.UNREAD, SAME, ("exact", 2, 17)),
-        "reported": (MARK, log(25, in_use_on="pod"), LastRow.UNREAD, UNKNOWN, ("at-least", 18, 22)),
-        "equal row": (MARK, log(members=OTHERS), LastRow.EQUAL, SAME, None),
-        "other row": (MARK, log(), LastRow.OTHER, DIFFERENT, ("history", 16)),
-        "absent row": (MARK, log(), LastRow.ABSENT, DIFFERENT, ("history", 16)),
-        "compacted row": (MARK, log(25, compacted=20), LastRow.ABSENT, UNKNOWN, ("exact", 18, 22)),
-        "row in the log": (MARK, log(25, db_revision=10), LastRow.UNREAD, UNKNOWN, ("at-most", 18, 22)),
-        "unread, other IDs": (MARK, log(members=OTHERS), LastRow.UNREAD, UNKNOWN, None),
+        "no writes": (MARK, log(4), SAME, None),
+        "behind": (MARK, log(9), UNKNOWN, None),
+        "same revision": (MARK, log(), UNKNOWN, None),
+        "empty snapshot": (replace(MARK, revision=1), log(), UNKNOWN, ("exact", 2, 17)),
+        "reported": (MARK, log(25, in_use_on="pod"), UNKNOWN, ("at-least", 18, 22)),
+        "unapplied writes": (MARK, log(25, db_revision=10), UNKNOWN, ("at-most", 18, 22)),
     }
 )
 def test_a_member_is_compared_with_a_snapshot(case: tuple) -> None:
-    mark, position, last_row, history, loss = case
-    kept = KeptSnapshot(mark, [(position, continues_snapshot(mark, position, last_row))])
+    mark, position, history, loss = case
+    kept = KeptSnapshot(mark, [position])
 
     assert (kept.history(position), describe(kept.lacks(position))) == (history, loss)
 
@@ -170,8 +162,8 @@ def test_a_member_is_compared_with_a_snapshot(case: tuple) -> None:
         "unknown": (20, {"auth_digest": ""}, UNKNOWN),
         "pending": (20, {"has_pending_auth": True}, DIFFERENT),
         "equal": (20, {"auth_revision": 7}, SAME),
-        "behind": (20, {"auth_revision": 4, "auth_digest": "b"}, SAME),
-        "older, but with newer keys": (25, {"auth_revision": 4, "auth_digest": "b"}, DIFFERENT),
+        "never changed": (20, {"auth_revision": 1, "auth_digest": "b"}, SAME),
+        "older": (20, {"auth_revision": 4, "auth_digest": "b"}, UNKNOWN),
         "changed": (20, {"auth_revision": 6, "auth_digest": "b"}, DIFFERENT),
     }
 )
@@ -201,7 +193,7 @@ def test_the_mark_of_leases_includes_the_log_and_omits_the_lock() -> None:
 
 def test_a_lost_lease_must_be_announced_although_no_key_is_lost() -> None:
     position = log(state=replace(STATE, lease_digest="other"))
-    lost = LostWrites(members=(KeptSnapshot(MARK, [(position, SAME)]).lacks(position),))
+    lost = LostWrites(members=(KeptSnapshot(MARK, [position]).lacks(position),))
 
     assert lost.as_result()["state"] == "some"
     assert lost.beyond(LostWrites()) == ["m2"]
@@ -211,7 +203,7 @@ def test_a_lost_lease_must_be_announced_although_no_key_is_lost() -> None:
 def test_a_statement_that_covers_only_keys_does_not_rule_out_a_loss() -> None:
     position = log(state=StateMark())
 
-    assert KeptSnapshot(MARK, [(position, SAME)]).covers_only_keys(position)
+    assert KeptSnapshot(MARK, [position]).covers_only_keys(position)
     assert LostWrites(keys_only=("m2",)).as_result()["state"] == "unknown"
 
 
