@@ -250,6 +250,7 @@ MODULES: dict[str, str] = {
     "balsad.balsadm.survey.write_loss.comparison_groups": "balsad.balsadm.survey.write_loss.lost_keys",
     "balsad.balsadm.survey.write_loss.compared_kept": "balsad.balsadm.survey.write_loss.lost_keys",
     "balsad.balsadm.survey.write_loss.loss_size": "balsad.balsadm.survey.write_loss.kept_data",
+    "balsad.balsadm.survey.copies.model": "balsad.balsadm.survey.readings.copies",
     "balsad.balsadm.survey.copies.unrelated": "balsad.balsadm.survey.copies.relations",
     "balsad.balsadm.survey.copies.containment": "balsad.balsadm.survey.judgement",
     "balsad.balsadm.survey.facts": "balsad.balsadm.survey.readings.cluster",
@@ -431,7 +432,7 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "survey.member_files.positions": {
             "has_same_history": "survey.member_files.histories:may_share_history",
             "covers_every_quorum": "survey.member_files.histories:covers_every_quorum",
-            "REVISIONS_AHEAD": "survey.copies.model:REVISIONS_AHEAD",
+            "REVISIONS_AHEAD": "survey.readings.copies:REVISIONS_AHEAD",
         },
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"

@@ -8,8 +8,8 @@ from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.operations.recover.rebuild_outcome import closing_sentences
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.judgement import judge
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import DataState, HostAccess
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind, LostWrites
 from balsad.balsadm.texts import Note, UnnamedCluster

@@ -8,7 +8,7 @@ from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.loss_report import ways_back
 from balsad.balsadm.output.report import NextStep, Report
-from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.texts import Note
 
 

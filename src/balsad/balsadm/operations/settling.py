@@ -18,7 +18,6 @@ from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
 from balsad.balsadm.survey.copies.current import Current
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
@@ -28,6 +27,7 @@ from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 
 
 def settle_declined(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> None:

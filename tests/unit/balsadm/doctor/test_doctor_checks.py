@@ -21,7 +21,6 @@ from balsad.balsadm.cluster.verdict import ClusterState, Health
 from balsad.balsadm.doctor.checks import CHECKS, FROM_BACKUP_TARGET, STATUS_CHECKS, diagnose
 from balsad.balsadm.doctor.machine import inspect_machine
 from balsad.balsadm.doctor.repair_checks import refuse_unhashed_member
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import (
     BackupFacts,
     CertificateFacts,
@@ -33,6 +32,7 @@ from balsad.balsadm.survey.readings.cluster import (
     OpenRepair,
     Unread,
 )
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, Obstacle, Rival
 from balsad.balsadm.texts import LANGUAGES, Texts
 from tests.kit.balsadm.compared_copies import own_keys

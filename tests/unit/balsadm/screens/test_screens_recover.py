@@ -16,8 +16,8 @@ from balsad.balsadm.history.salvage import BaseKind, Loss, Salvaged
 from balsad.balsadm.invocation.repairs.damaged_data import describe_salvage
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Report
-from balsad.balsadm.survey.copies.model import CopyKind, Relation
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
+from balsad.balsadm.survey.readings.copies import CopyKind, Relation
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers

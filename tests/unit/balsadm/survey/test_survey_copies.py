@@ -14,13 +14,13 @@ from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_cho
 from balsad.balsadm.survey.copies.given_up import read_choices
 from balsad.balsadm.survey.copies.host_files import is_from_repair, worth_reading
 from balsad.balsadm.survey.copies.log_evidence import count_discarded, unapplied_writes
-from balsad.balsadm.survey.copies.model import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import worth_opening
 from balsad.balsadm.survey.copies.relations import relate
 from balsad.balsadm.survey.copies.screen import Screening, has_sign_of_break, may_hide_break
 from balsad.balsadm.survey.judgement import Judgement, judge
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_log_end
+from balsad.balsadm.survey.readings.copies import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated, ranked
 from balsad.server.env.real import real_env
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest

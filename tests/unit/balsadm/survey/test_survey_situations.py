@@ -16,7 +16,7 @@ from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
-from balsad.balsadm.survey.copies.model import CopyKind
+from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState, Obstacle, Rival
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce

@@ -17,10 +17,10 @@ from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.copies.comparison import with_compared_member
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.leads import select_leads
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.unlisted_servers import read_lead
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.readings.cluster import Unread
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.texts import Texts
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.surveys import RIVAL, survey

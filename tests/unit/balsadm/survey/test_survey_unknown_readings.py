@@ -10,8 +10,8 @@ from balsad.balsadm.base.journal import FILE, Journal
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.doctor.checks import with_way_out_first
 from balsad.balsadm.survey.api_facts import find_open_repair
-from balsad.balsadm.survey.copies.model import CopyKind, Relation
 from balsad.balsadm.survey.readings.cluster import KeyHash, Unread
+from balsad.balsadm.survey.readings.copies import CopyKind, Relation
 from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.situation import SituationId

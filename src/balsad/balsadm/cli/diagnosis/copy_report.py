@@ -13,9 +13,9 @@ from balsad.balsadm.history.key_groups import KeyTally, describe_keys, group_key
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, Table
-from balsad.balsadm.survey.copies.model import DataCopy, Relation
 from balsad.balsadm.survey.judgement import own_keys
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import DataCopy, Relation
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList
 from balsad.balsadm.texts import Note
 

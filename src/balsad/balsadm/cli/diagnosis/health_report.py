@@ -12,8 +12,8 @@ from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
 from balsad.balsadm.output.terminal import Color
-from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.table.actions import AddOnHost
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers, Condition

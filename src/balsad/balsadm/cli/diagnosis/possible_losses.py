@@ -9,7 +9,7 @@ from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Detail, NextStep, Report
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList
 from balsad.balsadm.texts import Note
 

@@ -20,9 +20,9 @@ from balsad.balsadm.cli.diagnosis.health_report import (
 from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Detail, Faults, Headline, Indented, Item, NextStep, Report
-from balsad.balsadm.survey.copies.model import DataCopy
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.members import rejoin_action
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId, recover_with

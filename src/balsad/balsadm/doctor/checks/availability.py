@@ -15,8 +15,8 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.copy_order import ranked
 from balsad.balsadm.survey.table.member_condition import Answers

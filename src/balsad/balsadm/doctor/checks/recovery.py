@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.survey.readings.copies import CopyKind
 
 _HOUR_S: Final = 3600
 _OLD_HOURS: Final = 25

@@ -22,7 +22,7 @@ from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 
 

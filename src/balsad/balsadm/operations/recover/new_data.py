@@ -33,7 +33,7 @@ from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import lock_leases
 from balsad.balsadm.output.progress import counted_file, stage
-from balsad.balsadm.survey.copies.model import REVISIONS_AHEAD
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.server.membership import Version
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.errors import OpsError

@@ -3,7 +3,7 @@
 A copy is a member's or a former member's data, an old data directory, a snapshot or a backup. For example, an operator
 has restored last night's snapshot by hand, and `member.old` still has today's keys. `doctor` and `recover` report that.
 
-Start with comparison.py, which runs the steps below, and model.py, which defines their result.
+Start with comparison.py, which runs the steps below, and readings/copies.py, which defines their result.
 
 1. Find the copies: search.py
     listed_members               the members' data

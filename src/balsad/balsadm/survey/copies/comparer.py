@@ -22,7 +22,6 @@ from balsad.balsadm.survey.copies import reading, screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, read_backup_keys, screen_timeline
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.given_up import was_stated_by_rebuild
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.relations import is_settled, relate
 from balsad.balsadm.survey.copies.running_servers import read_server_keys
@@ -34,6 +33,7 @@ from balsad.balsadm.survey.member_files.histories import is_prefix
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.case import names_of
 from balsad.balsadm.survey.table.copy_order import is_leftover, ranked

@@ -23,7 +23,6 @@ from balsad.balsadm.survey.copies.backups import BackupCopy, stored_timelines
 from balsad.balsadm.survey.copies.comparer import Comparer, salvage_if_it_could_win
 from balsad.balsadm.survey.copies.current import Current
 from balsad.balsadm.survey.copies.log_evidence import count_discarded
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -31,6 +30,7 @@ from balsad.balsadm.survey.host_visits.examiner import Visit
 from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.member_search.revision_gaps import as_rival
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.copy_order import has_old_data
 from balsad.balsadm.survey.table.member_condition import Condition

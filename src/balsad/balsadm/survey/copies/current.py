@@ -22,7 +22,6 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.given_up import read_choices
-from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.running_servers import ask_position, cluster_of, read_server_keys
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -35,6 +34,7 @@ from balsad.balsadm.survey.member_files.sampled_writes import (
 )
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.sources import needs_new_cluster

@@ -19,13 +19,13 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.stored_copies import HostListing
 from balsad.balsadm.survey.copies.choices import EXPORTED, LocalChoice, read_choice
-from balsad.balsadm.survey.copies.model import Choices, CopyKind, DataCopy
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.positions import read_stored
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_or_fail
+from balsad.balsadm.survey.readings.copies import Choices, CopyKind, DataCopy
 
 
 def read_choices(current: DataCopy, origins: Sequence[DataOrigin], oldest: DataOrigin | None) -> Choices:

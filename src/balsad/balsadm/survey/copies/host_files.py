@@ -23,8 +23,8 @@ from balsad.balsadm.hosts.stored_copies import HostListing, SkipReason, StoredFi
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext
-from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
+from balsad.balsadm.survey.readings.copies import CopyKind
 
 _DIRECTORIES_MAX: Final = 6
 """For each member."""

@@ -13,10 +13,10 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext
-from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition

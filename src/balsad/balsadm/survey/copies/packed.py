@@ -20,9 +20,9 @@ from typing import Final
 from balsad.balsadm.hosts.stored_copies import StoredFile
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.host_files import accept_file
-from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.copies.screen import predates
 from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_outdated
 
 _OPENED_MAX: Final = 3

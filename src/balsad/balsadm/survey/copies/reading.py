@@ -27,7 +27,6 @@ from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_stored
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb
@@ -39,6 +38,7 @@ from balsad.balsadm.survey.member_files.stored_keys import (
     salvage_directory_keys,
     salvage_member_keys,
 )
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import is_leftover
 from balsad.server.storage.wal.segments import segment_name

@@ -18,7 +18,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from balsad.balsadm.cluster.verdict import Health
-from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     Sampled,
@@ -26,6 +25,7 @@ from balsad.balsadm.survey.member_files.histories import (
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover
 
 

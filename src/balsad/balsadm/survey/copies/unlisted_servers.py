@@ -25,11 +25,11 @@ from balsad.balsadm.hosts.placement import is_retired
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
 from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
-from balsad.balsadm.survey.copies.model import CopyKind
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_search.rivals import with_rivals
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.table.case import names_of
 
 

@@ -24,7 +24,7 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
-from balsad.balsadm.survey.copies.model import DataCopy
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, HostEvidence, Rival, Stranger
 
 if TYPE_CHECKING:

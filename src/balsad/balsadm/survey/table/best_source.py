@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from balsad.balsadm.base.next_command import NextCommand
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.table.actions import (
     Rebuild,
     RecoverQuorum,

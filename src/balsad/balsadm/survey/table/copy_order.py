@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, NamedTuple
 
-from balsad.balsadm.survey.copies.model import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.judgement import own_keys
+from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy, Relation
 
 _OLD_S: Final = 7 * 86400
 

@@ -26,8 +26,8 @@ from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.table import blockers, members
 from balsad.balsadm.survey.table.actions import (
     Rebuild,

@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, RecoveryAction, Reset
 from balsad.balsadm.survey.table.case import Case, names_of
 from balsad.balsadm.survey.table.history_sides import rival_as_copy

@@ -16,8 +16,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.actions import (
     Rebuild,

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from balsad.balsadm.survey.copies.model import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState
 from balsad.balsadm.survey.table.case import INTACT, Case
 from balsad.balsadm.survey.table.copy_order import ranked

@@ -3,7 +3,7 @@
 The data that survives is the *kept* data. For example, the restore of a snapshot at revision 100 over a member at 120
 loses revisions 101 to 120. operations/engine/data_gate.py runs these steps:
 
-1. Estimate the loss from logs and a few sampled writes
+1. Count the lost writes by logs and revisions. The gate repeats this during the outage
     kept_data                               the interface of an estimate, and the count of lost writes
     kept_log, kept_snapshot, kept_cluster   one implementation for each kind of kept data
     kept_evidence                           reads the samples
