@@ -7,7 +7,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.cli.diagnosis.copy_report import note_copies
+from balsad.balsadm.cli.diagnosis.copy_report import describe_copies, note_copies
 from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import KeySet, compare
@@ -21,8 +21,9 @@ from balsad.balsadm.survey.copies.unlisted_servers import read_lead
 from balsad.balsadm.survey.judgement import Judgement
 from balsad.balsadm.survey.readings.cluster import Unread
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
-from balsad.balsadm.texts import Texts
+from balsad.balsadm.texts import Note, Texts
 from tests.kit.balsadm.compared_copies import own_keys
+from tests.kit.balsadm.key_histories import History
 from tests.kit.balsadm.surveys import RIVAL, survey
 
 
@@ -99,3 +100,11 @@ def test_the_note_on_a_backup_says_how_to_end_the_reports_of_status():
 
     commands = [str(step.command) for call in output.show.call_args_list for step in call.args[0].next_steps]
     assert commands == ["balsadm diff --from latest", "balsadm recover --from m1"]
+
+
+def test_the_differences_of_a_copy_without_own_keys_say_that_they_need_no_repair():
+    ours = History().create("/app/", 5)
+    comparison = compare(ours.keys(), ours.fork().write({b"/app/0": None}).keys())
+    copy = DataCopy(kind=CopyKind.DIRECTORY, name="/old", relation=Relation.CONTAINED, comparison=comparison)
+
+    assert describe_copies([copy], ())[0] == Note("copy.superseded", {"name": "/old"})

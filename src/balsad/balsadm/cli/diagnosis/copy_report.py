@@ -172,5 +172,7 @@ def _superseded(copies: Sequence[DataCopy], current: str) -> list[Item]:
     """State the lost deletions and overwritten values of another history, which are no reason for a choice."""
     for copy in copies:
         if copy.relation is Relation.CONTAINED and copy.comparison and not copy.comparison.theirs.may_be_earlier_state:
-            return list(_differences(copy.name, current, copy.comparison))
+            differences = list(_differences(copy.name, current, copy.comparison))
+            if not all(isinstance(item, Detail) for item in differences):
+                return [Note("copy.superseded", {"name": copy.name}), *differences]
     return []

@@ -115,6 +115,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.compares": "Comparing the keys of {name}.",
     "copy.untrusted": "{kind}, untrusted owner {owner}",
     "copy.continued": "see {name}",
+    "copy.superseded": "{name} is from another history. It needs no repair, because it has no keys of its own.",
     "copy.conflicts": "Both {name} and {other} may have changed {count:,} {count:key|keys}: {prefixes}.",
     "copy.deleted": "{name} has deleted {count} {count:key|keys} that {other} still has: {prefixes}.",
     "copy.unproven": "Only {name} has {count:,} {count:key|keys}: {prefixes}. Either clients have deleted {count:it|them}, or a restore has lost {count:it|them}. To see {count:it|them}: {command}",

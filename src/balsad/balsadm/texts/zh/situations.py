@@ -115,6 +115,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.compares": "正在比较 {name} 的键。",
     "copy.untrusted": "{kind}，属主 {owner} 不可信",
     "copy.continued": "见 {name}",
+    "copy.superseded": "{name} 属于另一段历史。它没有独有的键，因此无需修复。",
     "copy.conflicts": "{count:,} 个键可能在 {name} 和 {other} 中都被修改过：{prefixes}。",
     "copy.deleted": "{name} 删除了 {other} 中仍然存在的 {count} 个键：{prefixes}。",
     "copy.unproven": "仅 {name} 拥有 {count} 个键：{prefixes}。它们或是被客户端删除，或是在恢复时丢失。查看这些键：{command}",
