@@ -98,16 +98,6 @@ def os_errors_as(id: str, *, code: int = FAILED, **facts: object) -> Iterator[No
         raise Problem(id, code=code, **facts, reason=reason(error)) from error
 
 
-@contextmanager
-def ignored(*ids: str) -> Iterator[None]:
-    """Suppress the problems with these IDs."""
-    try:
-        yield
-    except Problem as problem:
-        if problem.id not in ids:
-            raise
-
-
 # ---- types: the cluster
 
 
@@ -256,6 +246,14 @@ class ProgramTooNew(Problem, ids=["program-too-new"]): ...
 
 class OnlyOtherMembers(Problem, ids=["data-of-others"]):
     """A host has settings for etcd, but only those of other members."""
+
+
+class NotOnLoopback(Problem, ids=["loopback-host"]):
+    """A member has a loopback address, and this machine does not have it."""
+
+
+class DataDirDiffers(Problem, ids=["data-dir-differs"]):
+    """A running member's next start would use other data."""
 
 
 class DataOffVolume(Problem, ids=["data-off-volume"]):

@@ -32,6 +32,10 @@ class NotInstalled(Problem):
     """The host has no server at all."""
 
 
+class UnitMasked(NotInstalled):
+    """systemd hides the settings of a masked unit, whose data may remain."""
+
+
 class PermissionMissing(Problem):
     def __init__(self, host: MemberHost, path: str) -> None:
         super().__init__("host-permission", code=REFUSED, member=host.name, host=host.place, path=path)

@@ -16,7 +16,13 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of, survey_host
-from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, confirm_directories, member_id_in_wal
+from balsad.balsadm.hosts.evidence import (
+    NotInstalled,
+    PermissionMissing,
+    UnitMasked,
+    confirm_directories,
+    member_id_in_wal,
+)
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
@@ -295,7 +301,7 @@ class _Inspection:
             raise self._refusal("no-data-dir", source=hidden[0].source)
         if any(server.pid or server.peer_urls for server in servers):
             raise self._refusal("data-of-others", others=_format_servers(servers))
-        self._refuse_masked(NotInstalled)
+        self._refuse_masked(UnitMasked)
         raise NotInstalled("no-data-dir", code=REFUSED, member=host.name, host=host.place, source=host.service)
 
     def _has_default_peer_url(self) -> bool:

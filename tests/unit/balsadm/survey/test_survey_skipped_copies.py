@@ -11,7 +11,7 @@ from balsad.balsadm.cli.diagnosis.copy_report import describe_copies, note_copie
 from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.history.comparison import KeySet, compare
-from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
+from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing, UnitMasked
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.survey.copies.comparison import with_compared_member
@@ -61,7 +61,7 @@ PLACE = {"member": "old", "host": "localhost"}
         (PermissionMissing(FORMER, "/etc/etcd"), True),
         (Problem("two-etcds", found="a, b", **PLACE), True),
         (Problem("no-data-dir", source="etcd.service", **PLACE), True),
-        (NotInstalled("unit-masked", service="etcd", command="systemctl unmask etcd", **PLACE), True),
+        (UnitMasked("unit-masked", service="etcd", command="systemctl unmask etcd", **PLACE), True),
         (NotInstalled("no-data-dir"), False),
         (Problem("data-of-others"), False),
         (Problem("loopback-host"), False),

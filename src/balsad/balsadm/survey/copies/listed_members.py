@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
+from balsad.balsadm.base.problem import DataDirDiffers
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
@@ -67,5 +68,5 @@ def report_other_data_dirs(context: SearchContext) -> None:
     """Name each serving member whose next start would use other data."""
     for member in context.case.having(Condition.SERVING):
         problem = context.installations[member.name].problem if member.name in context.installations else None
-        if problem is not None and problem.id == "data-dir-differs":
+        if isinstance(problem, DataDirDiffers):
             context.report_omission(member.name, member.host.reason)

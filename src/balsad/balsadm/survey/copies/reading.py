@@ -16,7 +16,7 @@ from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from balsad.balsadm.base.problem import Problem, ignored
+from balsad.balsadm.base.problem import DoesNotRestore, Problem
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.data_dir import data_dir_of, db_of_data_dir
 from balsad.balsadm.history.snapshot_file import opened_snapshot
@@ -120,7 +120,7 @@ def _of_rebuilt_directory(host: MemberHost, file: StoredFile, peers: set[str], d
     """
     if not file_size(machine_of(host), f"{file.path}/wal/{segment_name(0, 0)}"):  # the first entries were purged
         raise damage
-    with ignored("does-not-restore"), fetched(host.ssh, file.path) as member, db_of_data_dir(member) as db_path:
+    with suppress(DoesNotRestore), fetched(host.ssh, file.path) as member, db_of_data_dir(member) as db_path:
         position = read_rebuilt(host.name, db_path, f"{member}/wal", str(damage.facts["reason"]))
         if peers.isdisjoint(peer_addresses(position.members)):
             return None
@@ -239,9 +239,7 @@ def salvaged(damaged: ReadCopy) -> tuple[DataCopy, KeySet | None]:
     """
     try:
         keys, result = salvage_member_keys(damaged.host, damaged.position)
-    except Problem as problem:
-        if problem.id != "does-not-restore":
-            raise
+    except DoesNotRestore:
         return replace(damaged.copy, is_unusable=True), None
     missing_count = 0
     for first, last in result.loss.revisions:

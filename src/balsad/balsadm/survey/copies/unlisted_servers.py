@@ -17,9 +17,9 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import NotOnLoopback, OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.hosts.evidence import NotInstalled
+from balsad.balsadm.hosts.evidence import NotInstalled, UnitMasked
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.placement import is_retired
 from balsad.balsadm.survey.copies import reading
@@ -66,10 +66,7 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
 
 def _shows_server_is_gone(problem: Problem) -> bool:
     """Whether the host was searched, and has no such server. That is normal after a removal, and is not reported."""
-    if isinstance(problem, NotInstalled):
-        return problem.id != "unit-masked"  # systemd hides the settings of a masked unit, whose data may remain
-    # The host runs only other members; or the address is a loopback one, and this machine lacks that member.
-    return problem.id in ("data-of-others", "loopback-host")
+    return isinstance(problem, NotInstalled | OnlyOtherMembers | NotOnLoopback) and not isinstance(problem, UnitMasked)
 
 
 def _has_client_url_of_member(facts: Facts, lead: Installation) -> bool:
