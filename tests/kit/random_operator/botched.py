@@ -205,7 +205,10 @@ class BotchedRepair:
     # ---- the copies
 
     def _stored(self, path):
-        return self._clients.state_with(_numbers_at(path) - (_superseded(path) if path.is_dir() else set()))
+        """The state of a file or a directory. A WAL that was copied from another history does not replace its keys."""
+        newest = self._clients.state_with(_numbers_at(path) - (_superseded(path) if path.is_dir() else set()))
+        applied = self._clients.state_with(_numbers_at(path / "snap/db"))
+        return newest if applied.past <= newest.past else applied
 
     def _members(self):
         """The state of each host's data."""
