@@ -19,7 +19,7 @@ def backups_report(targets: Sequence[BackupHealth], now: datetime, texts: Texts)
     items += _limits(targets)
     for health in targets:
         items += map(Detail, _details(health))
-    return Report(result=items)
+    return Report(situation=["", *items])
 
 
 def _since(health: BackupHealth) -> str | Note:

@@ -21,7 +21,7 @@ TEXTS: Final[dict[str, str]] = {
     "salvage.plan": "Rebuild the cluster from what can be salvaged of the data of {member}:",
     "salvage.more": "  and {count} more; -w json lists all",
     "rebuild.revision": "Revisions continue from {revision}.",
-    "rebuild.aside": "Any old data is in {aside:and} on each host.",
+    "rebuild.aside": "Any old data is in {aside:and} on {aside:each host|their hosts}.",
     "diagnosis.logs": "  {members:and} {members:logs|log}: {line}",
     "diagnosis.states": "  State of {members:and}: {state}",
     "diagnosis.log-of": "To read the log of {member}:",
