@@ -14,6 +14,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.snapshot_file import opened_snapshot
+from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
@@ -44,6 +45,15 @@ def db_with_members(path: Path, names: list[str], voters: tuple[int, ...]) -> Pa
             backend.put(schema.MEMBERS, b"%x" % member_id, json.dumps(member).encode())
         schema.write_conf_state(backend, ConfState(voters=voters))
     return path
+
+
+def test_the_configuration_from_before_a_restore_makes_no_zombie(tmp_path: Path) -> None:
+    """m3 was replaced and had the ID 9, until etcdutl gave it its first ID again."""
+    source = db_with_members(tmp_path / "db", ["m1", "m2", "m3"], voters=(1, 2, 9))
+
+    membership, zombies = members_and_zombies(str(source))
+
+    assert (list(membership.names), zombies) == (["m1", "m2", "m3"], [])
 
 
 def test_etcdutl_rejects_a_broken_page_under_a_valid_checksum(tmp_path: Path) -> None:

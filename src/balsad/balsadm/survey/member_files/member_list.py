@@ -42,8 +42,8 @@ def stored_members(view: View) -> StoredMembers:
     stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
     state = ConfState() if stored is None else schema.decode_conf_state(stored)
     in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
-    # Without a stored configuration, or with that of the cluster before a restore, every member would be a zombie.
-    is_comparable = any(member.id in in_raft for member in listed)
+    # etcdutl keeps the configuration of the cluster before a restore, which may share only some IDs with this one.
+    is_comparable = bool(in_raft) and in_raft <= {member.id for member in listed}
     zombies = [member for member in listed if member.id in removed or (is_comparable and member.id not in in_raft)]
     return StoredMembers(
         index=schema.read_consistent_index(buckets)[0],
