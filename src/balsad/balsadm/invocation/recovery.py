@@ -8,7 +8,7 @@ It ends when the cluster is healthy or needs the operator. It runs no action twi
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, Protocol
@@ -39,6 +39,7 @@ from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.cluster_survey import Depth, take_survey
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
@@ -263,13 +264,21 @@ class Recovery:
 
     def _keep_current(self, report: Examination) -> None:
         declined = [copy for copy in report.facts.copies if copy.needs_decision or copy.is_possible_loss]
-        plan = [self.context.text("step.keep-current", copies=", ".join(copy.name for copy in declined))]
+        plan = [self.context.text("step.keep-current", copies=self._name_briefly(declined))]
         self.output.show(cost_of_giving_up(declined))
         self.context.confirm(plan)
         settle_declined(self.context, report.facts, report.visits)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
             self.output.show(ways_to_merge([copy for copy in declined if copy.name not in self._earlier_states]))
         self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
+
+    def _name_briefly(self, copies: Sequence[DataCopy]) -> str:
+        """Name the last copy of each history, and count the others. `-v` and JSON name all."""
+        names = [copy.name for copy in copies]
+        last = [copy.name for copy in copies if copy.continued_by not in names]
+        if self.output.shows_details or last == names:
+            return ", ".join(names)
+        return self.context.text("copy.with-earlier", names=", ".join(last), count=len(names) - len(last))
 
     def _operate(self, report: Examination, situation: Situation, action: Operate) -> None:
         if action.needs_root and not self.session.connection.user:

@@ -236,3 +236,18 @@ def test_unanswered_question_after_a_repair(screen, flag):
     shown.output.show_choices(run.report.menu(situation))
     shown.output.note("question.history")
     shown.check()
+
+
+def test_a_question_about_another_copy_has_a_headline(screen):
+    run, data = Run(screen("balsadm recover")), scenes.shop()
+    run.survey(set_back(data))
+    run.screen.show(Report(result=scenes.member_done("m3")))
+    run.hand_over(with_copies(found("/var/lib/etcd.old/member", data.ours, data.theirs))).check(2 * ONE_SCREEN)
+
+
+def test_declining_a_possible_loss_claims_no_loss(screen):
+    old = scenes.shop().base.create("/jobs/", 1)
+    now = old.fork().write({b"/jobs/0": None}).beat(3)
+    run = Run(screen("balsadm recover --from m1"), source="m1")
+    run.survey(with_copies(found("/var/lib/etcd.bak/member", now, old, relation=Relation.CONTAINED)))
+    run.screen.check()

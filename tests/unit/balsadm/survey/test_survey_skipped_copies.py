@@ -102,6 +102,18 @@ def test_the_note_on_a_backup_says_how_to_end_the_reports_of_status():
     assert commands == ["balsadm diff --from latest", "balsadm recover --from m1"]
 
 
+def test_a_note_does_not_advise_giving_up_a_proven_loss_with_it():
+    current = DataCopy(kind=CopyKind.MEMBER, name="m1", relation=Relation.CURRENT, is_running=True)
+    old = DataCopy(kind=CopyKind.DIRECTORY, name="/old", judgement=Judgement.POSSIBLE, comparison=own_keys(0, 5))
+    lost = replace(old, name="/lost", judgement=Judgement.PROVEN, relation=Relation.PREDECESSOR)
+    output = Mock(result={})
+
+    note_possible_losses(output, [current, old, lost])
+
+    commands = [str(step.command) for call in output.show.call_args_list for step in call.args[0].next_steps]
+    assert commands == ["balsadm diff --from /old"]
+
+
 def test_the_differences_of_a_copy_without_own_keys_say_that_they_need_no_repair():
     ours = History().create("/app/", 5)
     comparison = compare(ours.keys(), ours.fork().write({b"/app/0": None}).keys())

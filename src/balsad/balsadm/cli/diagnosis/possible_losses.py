@@ -24,7 +24,7 @@ def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
         command = balsadm("diff", "--from", copy.name)
         if copy.is_possible_loss or copy.is_marked:
             output.withdraw(command)  # the note of an earlier survey is outdated
-        if keep and copy.is_marked and copy.kind is CopyKind.BACKUP:
+        if keep and copy.is_marked:
             output.withdraw(keep)
         if copy.continued_by or copy.is_settled:
             continue
@@ -34,9 +34,11 @@ def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
             listing = list_keys(Note("copy.only", fields), keys)
             step = NextStep(Note("copy.unproven", fields), command, can_wait=True)
             output.show(Report(result=list(map(Detail, listing)), next_steps=[step]))
-            if keep and copy.kind is CopyKind.BACKUP:  # `status` compares no keys, and may keep reporting it
-                output.show(Report(next_steps=[NextStep(Note("copy.dismiss", fields), keep, can_wait=True)]))
             losses.append({**copy.fields, "keys": keys.as_result(), "command": output.advice(command)})
             output.result["possible_losses"] = losses
         if copy.has_db_only and copy.relation is Relation.CONTAINED and copy.kind is not CopyKind.MEMBER:
             output.note_once("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
+    # The same command would also give up a proven loss, or replace another server's data.
+    does_more = any(copy.needs_decision or (copy.is_server and copy.is_possible_loss) for copy in copies)
+    if keep and losses and not does_more:
+        output.show(Report(next_steps=[NextStep(Note("copy.dismiss", {}), keep, can_wait=True)]))

@@ -44,15 +44,18 @@ class RecoverReport:
     def diagnosis(self, state: Headline, facts: Facts, findings: Sequence[Finding], situation: Situation) -> Report:
         """What is wrong. Between two repairs, the state of the cluster is only evidence."""
         headline = state
-        if situation.id is not SituationId.REPLACEMENT:
+        # `--from` also decides on copies that prove no loss.
+        is_unproven = situation.id is SituationId.WRITES_ELSEWHERE and _has_only_possible_losses(facts)
+        if situation.id is not SituationId.REPLACEMENT and not is_unproven:
             headline = fault_headline(self._texts, state, situation.id)
-        is_news = self._headline is None or (situation.action is None and headline != self._headline)
+        copies = self._new_copies(facts, situation.copies)
+        has_changed = headline != self._headline or bool(copies)
+        is_news = self._headline is None or (situation.action is None and has_changed)
         if is_news:
             self._headline = headline
         new = {key: finding for finding in findings if (key := _identity(finding)) not in self._faults}
         self._faults |= new
         faults = Faults(beside_copies(new.values(), situation.copies))
-        copies = self._new_copies(facts, situation.copies)
         if situation.question is Question.HISTORY and situation.action is not None:
             copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
         lines: list[Item] = [headline, Indented(faults)] if is_news else [Detail(headline), faults]
@@ -149,6 +152,10 @@ def persisting(facts: Facts, situation: Situation) -> Situation:
     logs = [member.host.log_command for member in facts.members if member.name in situation.members]
     command = next(filter(None, logs), "") if situation.command == RECOVER else ""
     return replace(situation, id=SituationId.PERSISTS, command=command).with_facts(variant="log" if command else "")
+
+
+def _has_only_possible_losses(facts: Facts) -> bool:
+    return any(copy.is_possible_loss for copy in facts.copies) and not any(copy.needs_decision for copy in facts.copies)
 
 
 def _identity(finding: Finding) -> Hashable:
