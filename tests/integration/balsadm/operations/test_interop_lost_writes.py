@@ -516,3 +516,28 @@ def test_an_unreadable_db_file_beside_a_purged_log_does_not_rule_out_a_loss(clus
 
     assert run("member remove m3 --dry-run")["result"]["lost_writes"]["state"] != "none"
     assert run("recover member m3 --dry-run")["result"]["lost_writes"]["state"] != "none"
+
+
+def test_the_configuration_of_a_restored_snapshot_does_not_hide_the_other_voters(cluster):
+    """etcdutl keeps it in the db file, and gives the single member of that snapshot the same ID again."""
+    cluster.put("key", "saved")
+    stop_all(cluster)
+    for flags in (["--force-new-cluster"], []):
+        cluster[0].flags = flags
+        cluster[0].write_script(cluster.initial)
+        cluster[0].start()
+        cluster.wait(cluster[0])
+        snapshot = save_snapshot(cluster, "alone.db")
+        cluster[0].stop()
+    for host in cluster.hosts:
+        shutil.rmtree(host.data_dir)
+        flags = [f"--name={host.name}", f"--data-dir={host.data_dir}", f"--initial-cluster={cluster.initial}"]
+        command = [Path(host.program.command[0]).with_name("etcdutl"), "snapshot", "restore", snapshot, *flags]
+        subprocess.run([*command, f"--initial-advertise-peer-urls={host.peer_url}"], check=True, capture_output=True)
+        host.start()
+    cluster.wait()
+    write_without_m1(cluster)
+
+    plan = run("recover quorum --gone m2,m3 --dry-run")["result"]
+
+    assert plan["lost_writes"]["state"] == "unknown"

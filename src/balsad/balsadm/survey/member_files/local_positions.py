@@ -17,7 +17,7 @@ from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.errors import OpsError
-from balsad.server.raft.messages import EntryType
+from balsad.server.raft.messages import ConfState, EntryType
 from balsad.server.storage import DataDir, StorageError
 from balsad.server.storage.bolt import View
 
@@ -94,7 +94,7 @@ def read_db_state(view: View) -> DbState:
 
 def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosition:
     """Read a log on this machine, and combine it with the state of its db file."""
-    was_always_alone = len(db.stored.members) == 1 and not db.stored.removed
+    was_always_alone = len(db.stored.members + db.stored.zombies) == 1 and not db.stored.removed
     try:
         log = summarize_log(disk, wal_dir, was_always_alone=was_always_alone)
     except StorageError as error:
@@ -115,6 +115,7 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosi
         checksums=log.checksums,
         discarded=log.discarded,
         has_own_removal=log.has_own_removal(),
+        members=db.stored.with_voters(log.start.conf_state or ConfState()),
     )
     return _with_unapplied_entries(position, db, log)
 

@@ -31,6 +31,11 @@ class StoredMembers:
     """Listed members that were removed, or that raft's configuration lacks."""
     removed: frozenset[str] = frozenset()
 
+    def with_voters(self, logged: ConfState) -> tuple[KnownMember, ...]:
+        """Return the members, and the seeming zombies that vote in the log. etcdutl updates only the log's list."""
+        voter_ids = {f"{member_id:x}" for member_id in logged.voters} - self.removed
+        return (*self.members, *(zombie for zombie in self.zombies if zombie.id in voter_ids))
+
 
 def stored_members(view: View) -> StoredMembers:
     """Read the member list of a db file. Raises StorageError, ValueError, KeyError, TypeError."""

@@ -42,9 +42,10 @@ class SnapshotMark:
 
 def read_mark(view: View, *, is_partial: bool = False, salvaged_from: str = "") -> SnapshotMark:
     """Summarize an open snapshot."""
+    stored = stored_members(view)
     return SnapshotMark(
         revision=max(1, store_revision(view)),
-        member_ids=tuple(member.id for member in stored_members(view).members),
+        member_ids=tuple(member.id for member in stored.members + stored.zombies),  # only a log tells them apart
         is_partial=is_partial,
         salvaged_from=salvaged_from,
         state=read_state(view).mark(),

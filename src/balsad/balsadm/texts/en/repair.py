@@ -204,7 +204,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.source-over-quota": "{name} needs {size} after compaction and defragmentation, but the members' quota is {quota}, so the cluster would refuse writes. Nothing was changed. Raise --quota-backend-bytes on all members, restart them, and try again.",
     "finding.restored-over-quota": "The restored database exceeds the quota, so the cluster refuses writes. ¶Raise --quota-backend-bytes on all members or delete keys, then run:",
     "problem.restored-unverified": "The data was restored and the members were started, but balsadm cannot connect to verify them: {reason}. The cluster has the users and passwords of the restored data. Finish with `{next}`, adding --user NAME:PASSWORD or --cacert FILE --cert FILE --key FILE.",
-    "finding.zombie-left-out": "{about} ({member_id}) is in the source's member list but had been removed from the cluster (a zombie member). It is left out.",
+    "finding.zombie-left-out": "{about} ({member_id}) is in the source's member list, but seems to have been removed (a zombie member). Check the members of the new cluster; --members sets them.",
     "problem.zombie-member": "{name} ({member_id}) is a zombie member: it was removed earlier and reappeared in the member list. Nothing was changed. Remove it instead of replacing it: $ {etcdctl} member remove {member_id}",
     "problem.duplicate-members": "The member list has duplicate names or peer URLs, which suggests zombie members: {members}. Nothing was changed. Name the real members with --members NAME=PEER-URL,...",
     "finding.learner-becomes-voter": "{about} is a learner and will be a voter in the new cluster. To leave it out, list the other members with --only.",

@@ -204,7 +204,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.source-over-quota": "{name} 经压缩和碎片整理后仍需 {size}，而成员的配额为 {quota}，集群将拒绝写入。未做任何更改。请调大所有成员的 --quota-backend-bytes，重启后重试。",
     "finding.restored-over-quota": "恢复后的数据库超出配额，集群拒绝写入。¶请调大所有成员的 --quota-backend-bytes 或删除部分键，然后运行：",
     "problem.restored-unverified": "数据已恢复，成员已启动，但 balsadm 无法连接以完成验证：{reason}。集群现在使用所恢复数据中的用户和密码。请运行 `{next}` 继续，并加上 --user NAME:PASSWORD 或 --cacert FILE --cert FILE --key FILE。",
-    "finding.zombie-left-out": "{about}（{member_id}）在数据源的成员列表中，但早已从集群移除（僵尸成员），因此不会包含它。",
+    "finding.zombie-left-out": "{about}（{member_id}）在数据源的成员列表中，但似乎已被移除（僵尸成员）。请核对新集群的成员；可用 --members 指定。",
     "problem.zombie-member": "{name}（{member_id}）是僵尸成员：它早已被移除，却又出现在成员列表中。未做任何更改。应移除而不是替换它：$ {etcdctl} member remove {member_id}",
     "problem.duplicate-members": "成员列表中有重复的名称或 peer URL，可能存在僵尸成员：{members}。未做任何更改。请用 --members NAME=PEER-URL,... 指定真正的成员。",
     "finding.learner-becomes-voter": "{about} 是 learner，在新集群中将成为投票成员。如不需要它，请用 --only 列出其他成员。",
