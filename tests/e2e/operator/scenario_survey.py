@@ -340,6 +340,20 @@ def restored_under_load(stage):
 
 
 @scene()
+def damaged_beside_a_declined_copy(stage):
+    """That copy has more keys and a higher revision, but the operator has chosen against it."""
+    (host,) = stage.hosts
+    saved = stage.oracle.snapshot()
+    stage.write("orders/undone", 9)
+    stage.restore_by_hand(host, saved)
+    stage.write("first", 0)
+    stage.recover("--from m1", steps=[""])
+    host.stop()
+    shutil.rmtree(host.path(f"{MEMBER}/wal"))
+    stage.recover("--dry-run", steps=["recover data"])
+
+
+@scene()
 def job_finished_after_a_migration(stage):
     """A restore that has lost the key would look the same."""
     (host,) = stage.hosts

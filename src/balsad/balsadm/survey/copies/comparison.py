@@ -22,6 +22,7 @@ from balsad.balsadm.survey.copies import screen
 from balsad.balsadm.survey.copies.backups import BackupCopy, stored_timelines
 from balsad.balsadm.survey.copies.comparer import Comparer, salvage_if_it_could_win
 from balsad.balsadm.survey.copies.current import Current
+from balsad.balsadm.survey.copies.given_up import marks_on_hosts
 from balsad.balsadm.survey.copies.log_evidence import count_discarded
 from balsad.balsadm.survey.copies.packed import open_packed
 from balsad.balsadm.survey.copies.screener import Screener
@@ -106,7 +107,8 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
     """Return the current data, and then each copy of this cluster with its relation to it."""
     if current is None:  # there is nothing to compare with
         salvaged = (salvage_if_it_could_win(search, read, None) for read in search.found)
-        return [copy for copy, _keys in salvaged]
+        given_up = marks_on_hosts(search)
+        return [replace(copy, is_settled=copy.mark in given_up and not copy.is_server) for copy, _keys in salvaged]
 
     comparer = Comparer(search, current)
     copies = [comparer.compare_rival(rival) for rival in search.facts.rivals if rival.name != current.copy.name]

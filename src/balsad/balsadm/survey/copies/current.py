@@ -21,7 +21,7 @@ from balsad.balsadm.history.v2_keys import read_v2_on_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
-from balsad.balsadm.survey.copies.given_up import read_choices
+from balsad.balsadm.survey.copies.given_up import marks_on_hosts, read_choices
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.running_servers import ask_position, cluster_of, read_server_keys
 from balsad.balsadm.survey.copies.search import CopySearch
@@ -34,7 +34,7 @@ from balsad.balsadm.survey.member_files.sampled_writes import (
 )
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
-from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy, Relation
+from balsad.balsadm.survey.readings.copies import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.table.case import INTACT, names_of
 from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.sources import needs_new_cluster
@@ -171,7 +171,7 @@ def _read_current_data(
     """Add what the hosts show: the age of the data, and the copies that were given up for it."""
     data = CurrentData(position=position, now=search.facts.now, needs_new_cluster=needs_new_cluster(search.case))
     if copy.kind is not CopyKind.MEMBER:
-        return replace(data, is_member=False)
+        return replace(data, is_member=False, choices=Choices(earlier_marks=marks_on_hosts(search)))
     origins = [origin for origin in on_all(hosts, search.origin_of) if origin is not None]
     oldest = min(origins, key=lambda origin: origin.created_at, default=None)
     last_started_at = max((origin.started_at for origin in origins), default=math.inf)
@@ -188,7 +188,7 @@ def _read_current_data(
 #   members still have data, or no new cluster is needed         None
 #   all members have lost their data                             the last written intact file, a trusted one first
 #
-# A file is *trusted* if no other user could have written it.
+# A file is *trusted* if no other user could have written it. One that was declined or merged is never chosen.
 
 
 def choose_source(search: CopySearch) -> MemberFacts | ReadCopy | None:
@@ -216,5 +216,6 @@ def _choose_files(search: CopySearch) -> ReadCopy | None:
         copy = read.copy
         return copy.is_trusted, -math.inf if copy.written_at is None else copy.written_at, copy.revision
 
-    files = [read for read in undamaged if read.copy.kind is not CopyKind.MEMBER]
+    given_up = marks_on_hosts(search)
+    files = [read for read in undamaged if read.copy.kind is not CopyKind.MEMBER and read.copy.mark not in given_up]
     return max(files, key=rank, default=None)

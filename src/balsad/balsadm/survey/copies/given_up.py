@@ -11,6 +11,7 @@ An *origin* says when and how a member got its data, and includes its host's rec
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -50,7 +51,13 @@ def read_choices(current: DataCopy, origins: Sequence[DataOrigin], oldest: DataO
     return choices
 
 
-def _choices_on_hosts(origins: Sequence[DataOrigin], revision: int) -> Choices:
+def marks_on_hosts(search: CopySearch) -> frozenset[str]:
+    """List the copies that were given up for the members' data, even if that is too damaged to show its revision."""
+    choices = _choices_on_hosts(list(filter(None, map(search.origin_of, search.hosts.values()))), math.inf)
+    return choices.marks | choices.earlier_marks
+
+
+def _choices_on_hosts(origins: Sequence[DataOrigin], revision: float) -> Choices:
     """Combine the hosts' records. One that is ahead of the cluster's revision was written for other data."""
     marks: set[str] = set()
     earlier_marks: set[str] = set()
