@@ -10,7 +10,8 @@ from tests.kit.processes import sandbox
 
 
 def test_each_action_has_a_scene_that_runs_its_planner():
-    kinds = {kind for kind in vars(actions).values() if is_dataclass(kind) and not kind.__subclasses__()}
+    defined = [kind for kind in vars(actions).values() if is_dataclass(kind) and kind.__module__ == actions.__name__]
+    kinds = {kind for kind in defined if not kind.__subclasses__()}
 
     assert kinds == {kind for _, action_types, *_ in SCENES.values() for kind in action_types}
 
