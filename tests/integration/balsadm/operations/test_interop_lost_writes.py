@@ -541,3 +541,15 @@ def test_the_configuration_of_a_restored_snapshot_does_not_hide_the_other_voters
     plan = run("recover quorum --gone m2,m3 --dry-run")["result"]
 
     assert plan["lost_writes"]["state"] == "unknown"
+
+
+def test_a_member_without_a_readable_file_may_lose_writes(cluster):
+    write_keys(cluster[2], "orders", 30)
+    reinstall_without_m3(cluster)
+    for path in (cluster[2].data_dir / "member/snap/db", *cluster[2].data_dir.glob("member/wal/*.wal")):
+        with path.open("r+b") as file:
+            file.write(b"\xff" * 8192)
+
+    for command in ("member remove m3 --dry-run", "recover member m3 --yes"):
+        lost = run(command)["result"]["lost_writes"]
+        assert (lost["state"], lost["unexamined"]) == ("unknown", ["m3"])

@@ -21,7 +21,7 @@ class KeptCluster(Kept):
     """The members that keep running. They were asked after the files were read, so they cannot be behind those.
 
     the member                                          history
-    has neither a log nor a db file                     SAME; UNKNOWN if it runs and its files are in use
+    has no readable log or db file                      SAME; UNKNOWN if its db file is damaged or in use
     has another cluster ID                              DIFFERENT
     has committed or applied more than the cluster      DIFFERENT
     has removed a member of the cluster                 DIFFERENT
@@ -68,7 +68,7 @@ class KeptCluster(Kept):
 
     def history(self, position: DataPosition) -> Match:
         if not position.has_data:
-            return Match.UNKNOWN if position.is_reported else Match.SAME
+            return Match.UNKNOWN if position.is_reported or position.db_reason else Match.SAME
         if self._contradicts_cluster(position):
             return Match.DIFFERENT
         return self.samples if position.revision > 1 else Match.SAME
