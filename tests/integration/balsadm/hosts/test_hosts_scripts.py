@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import balsad
-from balsad.balsadm.hosts import directories, files, placement
+from balsad.balsadm.hosts import directories, files, placement, usage
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
@@ -105,3 +105,15 @@ def test_the_install_script_imports_nothing_from_the_current_directory(tmp_path)
 
     assert (tmp_path / "reached").exists()
     assert not (tmp_path / "imported").exists()
+
+
+@pytest.mark.usefixtures("shell")
+@pytest.mark.parametrize("length", [b"\x05", b"\n", b" ", b"\x80\n"])
+def test_a_v2_key_of_any_length_is_found_among_the_zeros_of_a_wal(length, tmp_path):
+    host = MemberHost(name="m1", ssh="", data_dir=str(tmp_path), wal_dir=str(tmp_path))
+    zeros = bytes(100_000)
+    (tmp_path / "0.wal").write_bytes(b"PUT\x1a" + length + b"/0/members" + zeros + b"PUT\x1a" + zeros + b"/1/")
+    assert not usage.may_have_v2_keys(host)
+
+    (tmp_path / "1.wal").write_bytes(zeros + b"PUT\x1a" + length + b"/1/key" + zeros)
+    assert usage.may_have_v2_keys(host)

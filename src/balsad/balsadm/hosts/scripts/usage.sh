@@ -160,8 +160,8 @@ find_v2_traces() {
     find_v2_in_snapshot "$1"
     for path in "$2"/*.wal; do
         if [ -n "$newest" ] && [ -n "$(find "$newest" -newer "$path")" ]; then continue; fi
-        # The length of a path of ten bytes is a newline.
-        if tr '\n\000' ' \n' < "$path" | grep -lE "(PUT|POST)$(printf '\032').{1,2}/[12]/"; then return; fi
+        # The length of a path of ten bytes is a newline. Without -s, each preallocated zero would be a line to match.
+        if tr -s '\n\000' ' \n' < "$path" | grep -lE "(PUT|POST)$(printf '\032').{1,2}/[12]/"; then return; fi
     done
 }
 
