@@ -190,6 +190,8 @@ def compare(ours: KeySet, theirs: KeySet, *, unshared: Iterable[int] = ()) -> Co
     bounds = [revision - 1 for revision in (*unshared, *refuted)]
     limit = min([_last_possibly_shared(ours, theirs), *_unfinished_merges(ours, theirs), *bounds])
     common = _common_revision(ours, theirs, limit, once_identical)
+    if common is not None and _precedes_kubernetes(common, ours, theirs):
+        common = None
     conflicts: set[bytes] = set()
     our_side = _describe_side(ours, theirs, common or 0, conflicts)
     their_side = _describe_side(theirs, ours, common or 0, conflicts)
@@ -304,6 +306,16 @@ def _common_revision(ours: KeySet, theirs: KeySet, limit: int, once_identical: I
         if balance > best_balance:
             common, best_balance = revision, balance
     return _last_shared_creation(ours, theirs, undisputed) if common is None else common
+
+
+def _precedes_kubernetes(revision: int, ours: KeySet, theirs: KeySet) -> bool:
+    """Whether each side has created its own kube-system after a revision, which makes them two installations.
+
+    The first writes of an API server, such as its empty range of node ports, can be identical in any two.
+    """
+    namespaces = [key for key in ours.entries if key.endswith(_SYSTEM_NAMESPACE) and key in theirs.entries]
+    creations = [_unpack(side.entries[key]).create_revision for side in (ours, theirs) for key in namespaces]
+    return bool(creations) and revision < min(creations)
 
 
 def _last_shared_creation(ours: KeySet, theirs: KeySet, limit: int) -> int | None:

@@ -200,6 +200,18 @@ def test_without_a_common_history_the_side_that_has_started_empty_is_the_later(c
     assert related(copy, theirs, ours, current, own_origin=own_origin).relation is relation
 
 
+def test_kubernetes_that_has_started_empty_shares_no_history_by_its_first_identical_write():
+    def install(uid):
+        ports = History().write({b"/registry/ranges/servicenodeports": b"30000-32767"})
+        return ports.write({b"/registry/namespaces/kube-system": uid})
+
+    saved = install(b"first").create("/registry/secrets/shop/", 3)
+    emptied, restored = (install(uid).create("/registry/minions/", 9) for uid in (b"second", b"first"))
+
+    assert related(file(0), saved, emptied, YOUNG).relation is Relation.PREDECESSOR
+    assert related(file(0), saved, restored, YOUNG).relation is Relation.DIVERGED
+
+
 def test_keys_outrank_heartbeats_and_bumps_unless_they_are_settled_or_untrusted():
     ours = shared().create("/ours/", 2)
     current = DataCopy(kind=CopyKind.MEMBER, name="m1", revision=ours.keys().revision, relation=Relation.CURRENT)
