@@ -1,6 +1,7 @@
 """The backup policy: what a backup saves, encryption that is never dropped, the second target, and `protect`'s plan."""
 
 import errno
+import shlex
 import shutil
 import time
 import tomllib
@@ -18,9 +19,10 @@ from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.protection.draft import begin, finish
 from balsad.balsadm.backup.protection.keys import choose_keys
 from balsad.balsadm.backup.protection.publication import plan_publications
-from balsad.balsadm.backup.protection.sheet import refresh_sheet
+from balsad.balsadm.backup.protection.sheet import refresh_sheet, second_guard_command
 from balsad.balsadm.backup.schedule import systemd
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
+from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -351,6 +353,12 @@ def test_a_host_with_a_replaced_key_stores_nothing_until_it_adopts_the_new_one(u
     assert failure("backup", "run", code=3) == "policy-outdated"
     assert "policy-outdated" in [finding["id"] for finding in run("status")["findings"]]
     assert planned() >= {f"backup.recipients = {new}", "backup.identity = (removed)"}
+
+
+def test_the_advised_second_guard_encrypts_to_a_directory_of_its_own(units, recipient):
+    first = KnownCluster(name="prod", path="", settings={"backup": {"target": "one", "recipients": [recipient]}})
+
+    assert f"backup.recipients = {recipient}" in planned(*shlex.split(second_guard_command(first))[3:])
 
 
 def test_a_replaced_key_stays_replaced_in_a_new_target(units, config, recipient):

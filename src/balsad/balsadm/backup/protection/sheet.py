@@ -131,7 +131,9 @@ def second_guard_command(cluster: KnownCluster) -> str:
     store = cluster.backup
     public, addresses = public_policy(store), kind_of_store(store).named(Value.ADDRESS)
     exported = (f"{own.name}={public[own.name]}" for own in addresses if own.variables and own.name in public)
-    options = (word for option in exported for word in ("--target-option", option))
+    options = [word for option in exported for word in ("--target-option", option)]
+    if kind_of_store(store) is DIRECTORY:  # that host may have its own, with no key to adopt
+        options += (f"--recipient={recipient}" for recipient in store.get("recipients", ()))
     return command_line("balsadm", "protect", cluster.name, *_target_flags(store), *options)
 
 
