@@ -113,7 +113,7 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
     command = balsadm(
         "rollback", os.fsdecode(prefix), "--prefix", "--to", str(point), *context.given("target", "identity")
     )
-    output.say("past.deletions-next", revision=largest.first, command=context.session.for_this_cluster(command))
+    output.say("past.deletions-next", revision=largest.first, command=output.advice(command))
     return True
 
 

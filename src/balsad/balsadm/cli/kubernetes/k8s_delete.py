@@ -120,7 +120,7 @@ def _delete_kind(context: Context, kind: str) -> None:
     if remaining:
         output.find("objects-remain", about=name, count=remaining)
         output.code = PARTLY
-    output.say("k8s.then-space", command=session.for_this_cluster(balsadm("recover space")))
+    output.say("k8s.then-space", command=output.advice(balsadm("recover space")))
 
 
 def _directory_of_kind(context: Context, kind: str, revision: int) -> str:
@@ -196,7 +196,7 @@ def _copy_and_write(context: Context, pages: Iterable[Sequence[KeyValue]], revis
         output.result["deleted"] = deleted_count
         if deleted_count:
             output.say("k8s.deleted", count=deleted_count)
-        output.say("rollback.undo", command=context.session.for_this_cluster(balsadm("k8s undo", copy)))
+        output.say("rollback.undo", command=output.advice(balsadm("k8s undo", copy)))
 
 
 def choose(context: Context, state: State) -> Chosen:
