@@ -251,3 +251,9 @@ def test_declining_a_possible_loss_claims_no_loss(screen):
     run = Run(screen("balsadm recover --from m1"), source="m1")
     run.survey(with_copies(found("/var/lib/etcd.bak/member", now, old, relation=Relation.CONTAINED)))
     run.screen.check()
+
+
+@pytest.mark.parametrize("flag", ["", " --lang=zh"], ids=["en", "zh"])
+def test_a_new_cluster_id_is_named_before_a_merge(screen, flag):
+    facts = replace(set_back(scenes.shop()), recorded_id="8032b7add94605a8")
+    Run(screen(f"balsadm recover{flag}")).hand_over(facts).check()

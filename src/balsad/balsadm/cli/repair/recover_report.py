@@ -61,7 +61,7 @@ class RecoverReport:
         lines: list[Item] = [headline, Indented(faults)] if is_news else [Detail(headline), faults]
         if situation.id is SituationId.FAILED:
             lines += self._new_causes(facts, situation, has_failed=False)
-        return Report(situation=[*lines, *copies])
+        return Report(situation=[*lines, *copies, *_outdated_id(facts, situation)])
 
     def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
         diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
@@ -152,6 +152,15 @@ def persisting(facts: Facts, situation: Situation) -> Situation:
     logs = [member.host.log_command for member in facts.members if member.name in situation.members]
     command = next(filter(None, logs), "") if situation.command == RECOVER else ""
     return replace(situation, id=SituationId.PERSISTS, command=command).with_facts(variant="log" if command else "")
+
+
+def _outdated_id(facts: Facts, situation: Situation) -> list[Note]:
+    """Name the edit without which the offered commands would refuse to write keys."""
+    offers_writes = situation.action is None and (situation.way_back or situation.objects)
+    cluster_ids = {member.cluster_id for member in facts.responding}
+    if not offers_writes or len(cluster_ids) != 1 or facts.recorded_id in ("", *cluster_ids):
+        return []
+    return [Note("copy.new-id", {"id": cluster_ids.pop()})]
 
 
 def _has_only_possible_losses(facts: Facts) -> bool:
