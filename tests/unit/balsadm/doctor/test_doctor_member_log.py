@@ -134,3 +134,11 @@ def test_a_line_keeps_the_fields_that_name_its_subject(field, value):
     line = entry("fatal", "failed", stacktrace="main.main", **{field: value})
 
     assert diagnosis(line).log_line.endswith(f" failed ({field}={value})")
+
+
+def test_a_member_that_is_about_to_fail_again_is_explained_by_its_last_exit():
+    run = [STARTING, entry("info", "closing etcd server"), NO_PEER]
+    running = MemberDiagnosis(member="m3", host="10.0.0.33", running=True)
+
+    assert with_log(running, [*run, IN_USE, *run]).message_id == "address-in-use"
+    assert with_log(running, [*run, IN_USE, STARTING, SERVING, *run[1:]]).log_line == ""

@@ -43,6 +43,8 @@ _HARMLESS: Final = re.compile(
 """Every orderly shutdown logs the first two. The last is about another member, which was removed."""
 _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
+_CLOSING: Final = "closing etcd server"
+"""A start that fails late first closes its connections, and logs the cause about a second afterwards."""
 _PLAINTEXT_ON_TLS_PORT: Final = "first record does not look like a TLS handshake"
 """balsadm's own test of a port causes this. A peer with the wrong scheme tries several times a second."""
 _REJECTED_ADDRESS: Final = re.compile(
@@ -244,6 +246,8 @@ def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | 
     """Why the member has exited since it last served; for one that runs, its most important message since its start."""
     recent: list[str] = []
     for line, messages in _search_backwards("\n".join(lines)):
+        if _CLOSING in line:
+            is_running = False
         if _SERVING in line or (is_running and _STARTING.search(line)):
             break
         if _is_exit(line, messages):
