@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -22,7 +23,7 @@ from balsad.balsadm.operations.engine.host_lock import Owner
 from balsad.balsadm.operations.engine.lock import TargetClaim
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.output.printer import Output
-from balsad.balsadm.survey.logs.member_log import describe_diagnoses, diagnose_member
+from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, diagnose_member
 
 ClaimFactory: TypeAlias = Callable[[Context, str, Sequence[Owner]], TargetClaim]
 """Makes the claim that suspends the guards. See `Runner.make_claim`."""
@@ -107,6 +108,16 @@ def _observe_s(text: str) -> float | None:
 
 def _report_member(output: Output, host: MemberHost) -> dict[str, object]:
     """Print the diagnosis of a member for which an operation has waited in vain. Returns it for the JSON output."""
-    diagnosis = diagnose_member(host, output.text)
+    diagnosis = wait_for_cause(partial(diagnose_member, host, output.text))
     output.show_failure(describe_diagnoses([diagnosis], has_way_out=False))
     return asdict(diagnosis)
+
+
+def wait_for_cause(diagnose: Callable[[], MemberDiagnosis]) -> MemberDiagnosis:
+    """Repeat an empty diagnosis. In a crash loop, the present run may not have reached its error yet."""
+    for delay_s in (0.1, 0.2, 0.4, 0.8):
+        diagnosis = diagnose()
+        if diagnosis.log_line or diagnosis.error or not diagnosis.running:
+            return diagnosis
+        time.sleep(delay_s)
+    return diagnose()

@@ -6,6 +6,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.doctor.checks import diagnose
+from balsad.balsadm.invocation.launcher import wait_for_cause
 from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate
@@ -142,3 +143,10 @@ def test_a_member_that_is_about_to_fail_again_is_explained_by_its_last_exit():
 
     assert with_log(running, [*run, IN_USE, *run]).message_id == "address-in-use"
     assert with_log(running, [*run, IN_USE, STARTING, SERVING, *run[1:]]).log_line == ""
+
+
+def test_an_operation_waits_for_the_error_of_a_run_that_has_just_begun():
+    running = MemberDiagnosis(member="m3", host="10.0.0.33", running=True)
+    logs = iter([[STARTING], [STARTING, IN_USE]])
+
+    assert wait_for_cause(lambda: with_log(running, next(logs))).message_id == "address-in-use"
