@@ -131,7 +131,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.users-unknown": "The users and roles of {names} were not compared: a running server lists them only for root, and only with a quorum.",
     "copy.settled": "Not compared, because the present data has replaced {names:it|them}: {names}.",
     "copy.unrecorded": "The choice could not be recorded on {host}, so other machines may ask again: {reason}",
-    "copy.new-id": 'The cluster has a new ID. Before you add keys to it, set id = "{id}" in the cluster file.',
+    "copy.new-id": 'The cluster file has another ID. If you restored this cluster manually, set id = "{id}" there before you add keys.',
     "copy.way-back": "If only that copy is right, see what going back to it would lose: {command}",
     "situation.healthy": "No repair applies.",
     "situation.unexplained": "This evidence matches no known situation, so no repair is advised.",

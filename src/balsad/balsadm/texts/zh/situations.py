@@ -131,7 +131,7 @@ TEXTS: Final[dict[str, str]] = {
     "copy.users-unknown": "未比较 {names} 的用户和角色：运行中的服务器只在有法定人数时才向 root 列出它们。",
     "copy.settled": "已被当前数据取代，因此未比较：{names}。",
     "copy.unrecorded": "无法在 {host} 上记录该选择，其他机器可能会再次询问：{reason}",
-    "copy.new-id": '集群的 ID 已改变。向其中添加键之前，请在集群文件中设置 id = "{id}"。',
+    "copy.new-id": '集群文件中的 ID 与此不同。如果你手动恢复过此集群，请在添加键之前在该文件中设置 id = "{id}"。',
     "copy.way-back": "如果只有该副本是正确的，请查看退回到它会丢失什么：{command}",
     "situation.healthy": "没有适用的修复。",
     "situation.unexplained": "这些迹象不符合任何已知情形，因此不建议任何修复。",
