@@ -543,13 +543,34 @@ def test_the_configuration_of_a_restored_snapshot_does_not_hide_the_other_voters
     assert plan["lost_writes"]["state"] == "unknown"
 
 
-def test_a_member_without_a_readable_file_may_lose_writes(cluster):
-    write_keys(cluster[2], "orders", 30)
-    reinstall_without_m3(cluster)
-    for path in (cluster[2].data_dir / "member/snap/db", *cluster[2].data_dir.glob("member/wal/*.wal")):
+def damage_all_files(host):
+    for path in (host.data_dir / "member/snap/db", *host.data_dir.glob("member/wal/*.wal")):
         with path.open("r+b") as file:
             file.write(b"\xff" * 8192)
 
-    for command in ("member remove m3 --dry-run", "recover member m3 --yes"):
+
+def test_unreadable_files_may_hide_writes_if_their_member_has_never_joined(cluster):
+    def assert_unknown(command):
         lost = run(command)["result"]["lost_writes"]
         assert (lost["state"], lost["unexamined"]) == ("unknown", ["m3"])
+
+    db = cluster[2].data_dir / "member/snap/db"
+    reinstall_without_m3(cluster)
+    damage_all_files(cluster[2])
+    assert_unknown("member remove m3 --dry-run")
+
+    db.unlink()
+    assert_unknown("member remove m3 --dry-run")
+
+    cluster[2].start()  # creates an empty db file, and fails at the log
+    wait_until(lambda: db.exists() and db.stat().st_size)
+    cluster[2].kill()
+    assert_unknown("recover member m3 --yes")
+
+
+def test_replacing_a_destroyed_member_of_this_cluster_needs_no_further_consent(cluster):
+    write_keys(cluster[2], "orders", 5)
+    cluster[2].kill()
+    damage_all_files(cluster[2])
+
+    assert run("recover --yes")["result"]["steps"][-1]["result"]["lost_writes"]["state"] == "none"

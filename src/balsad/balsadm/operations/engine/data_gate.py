@@ -237,7 +237,9 @@ class DataGate:
         elif not kept.is_complete(positions):
             without_log = _without_log(kept.witnesses(positions), hosts)
             unexamined = [*displacement.absent, *(log.name for log in unread), *without_log]
-        uncompared = [name for name in self._announced.uncompared if name not in names]
+        damaged = tuple(position.name for position in unread if position.fingerprint)
+        # Reading damaged files again settles no doubt about them.
+        uncompared = [name for name in self._announced.uncompared if name not in names or name in damaged]
         uncompared += [
             log.name for log in positions if kept.history(log) is Match.UNKNOWN and log.name not in unexamined
         ]
@@ -249,7 +251,7 @@ class DataGate:
         lost = LostWrites(
             members=(*earlier, *filter(None, map(kept.lacks, positions))),
             unexamined=tuple(dict.fromkeys(unexamined)),
-            damaged=tuple(position.name for position in unread if position.fingerprint),
+            damaged=damaged,
             uncompared=tuple(dict.fromkeys([*uncompared, *(name for name in self._unread if name not in unexamined)])),
             keys_only=tuple(keys_only),
             serving=tuple(position.name for position in serving if not kept.follows(position)),

@@ -21,7 +21,8 @@ class KeptCluster(Kept):
     """The members that keep running. They were asked after the files were read, so they cannot be behind those.
 
     the member                                          history
-    has no readable log or db file                      SAME; UNKNOWN if its db file is damaged or in use
+    has only damaged files, and has never joined        UNKNOWN
+    has no readable log or db file                      SAME; UNKNOWN if it runs and its files are in use
     has another cluster ID                              DIFFERENT
     has committed or applied more than the cluster      DIFFERENT
     has removed a member of the cluster                 DIFFERENT
@@ -42,6 +43,8 @@ class KeptCluster(Kept):
     """Whether they have the last write of that file."""
     is_former_member: bool = False
     """Whether its files belong to a member that they had removed before this operation."""
+    is_unidentified: bool = False
+    """Whether its files are unreadable, and it has never joined them. The files may be those of an earlier cluster."""
     read_log: Callable[[], DataPosition | None] = lambda: None
     """Transfers the log of one of them, or returns None. Only a plan calls it."""
 
@@ -54,8 +57,8 @@ class KeptCluster(Kept):
         return may_be_forced and not (self.has_last_write and position.has_exact_revision)
 
     def is_conclusive(self, position: DataPosition) -> bool:
-        if position.is_reported:
-            return True  # the files of a running pod cannot be read, so its history stays UNKNOWN
+        if position.is_reported or self.is_unidentified:
+            return True  # its keys cannot be read, so its history stays UNKNOWN
         if self.may_have_left_behind(position):
             return False
         if position.has_intact_db and not self.has_last_write:
@@ -67,8 +70,10 @@ class KeptCluster(Kept):
         return log is not None and is_prefix(position, log)
 
     def history(self, position: DataPosition) -> Match:
+        if self.is_unidentified:
+            return Match.UNKNOWN
         if not position.has_data:
-            return Match.UNKNOWN if position.is_reported or position.db_reason else Match.SAME
+            return Match.UNKNOWN if position.is_reported else Match.SAME
         if self._contradicts_cluster(position):
             return Match.DIFFERENT
         return self.samples if position.revision > 1 else Match.SAME

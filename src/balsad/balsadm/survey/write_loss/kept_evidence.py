@@ -23,6 +23,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.placement import lacks_log
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -52,6 +53,8 @@ def with_samples(
 
 def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, position: DataPosition) -> KeptCluster:
     """Read the state of the cluster without one member, and look up that member's sampled writes in it."""
+    if _hides_history(position) and _has_never_joined(cluster, member_id):
+        return KeptCluster(is_unidentified=True)
     if not position.has_data:  # there is nothing to compare
         return KeptCluster()
     sample = read_sample(host)
@@ -79,6 +82,18 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
     sampled = _compare_with_cluster(cluster, sample.until(revision), endpoints)
     read_log = partial(_read_kept_log, cluster, max(alive, key=lambda member: member.is_healthy))
     return replace(kept, samples=sampled.match, has_last_write=sampled.has_last_write, read_log=read_log)
+
+
+def _hides_history(position: DataPosition) -> bool:
+    """Whether a file is damaged, and no other shows a write. etcd replaces a missing db file with an empty one."""
+    if position.has_log or position.has_applied_writes or not position.fingerprint:
+        return False
+    return bool(position.db_reason) or not lacks_log(position.fingerprint)
+
+
+def _has_never_joined(cluster: ClusterClient, member_id: int) -> bool:
+    """A member publishes its client URLs through Raft when it joins. A restore or a new installation clears them."""
+    return any(member_id == status.member.ID and not status.member.clientURLs for status in cluster.probe())
 
 
 def _read_kept_log(cluster: ClusterClient, member: MemberStatus) -> DataPosition | None:
