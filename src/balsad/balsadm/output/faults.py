@@ -40,26 +40,26 @@ def finding_from_json(fields: Mapping[str, Any], others: Iterable[Mapping[str, A
 def fault_sentences(texts: Texts, findings: Iterable[Finding]) -> Iterator[str]:
     """Yield one text for each cause, without advice. Members that are in different states may share a cause."""
 
-    def state(group: Sequence[Finding]) -> str:
-        facts = {name: value for name, value in group[0].facts.items() if name not in ("situation", "evidence")}
-        return statement_of(texts.finding(group[0].id, _names(group), facts))
+    def state(group: Sequence[Finding], example: int = 0) -> str:
+        facts = {name: value for name, value in group[example].facts.items() if name not in ("situation", "evidence")}
+        return statement_of(texts.finding(group[example].id, _names(group), facts))
 
-    def cause(group: Sequence[Finding]) -> str:
-        if not (fields := evidence_of(group[0])):
+    def cause(group: Sequence[Finding], example: int = 0) -> str:
+        if not (fields := evidence_of(group[example])):
             return ""
         hosts = ", ".join(dict.fromkeys(str(evidence_of(finding).get("host", "")) for finding in group))
         return texts(texts.variant("evidence", fields), **{**fields, "about": _names(group), "host": hosts})
 
     def states(group: Sequence[Finding]) -> Iterator[str]:
         for same in _grouped(group, lambda finding: _anonymous(state([finding]), finding)):
-            if texts.takes_list(texts.finding_id(same[0].id, same[0].facts)):
+            if texts.takes_list(texts.finding_id(same[0].id, same[0].facts)) and _fits_all(state, same):
                 yield state(same)
             else:
                 yield _with_others(texts, state(same[:1]), same)
 
     for group in _grouped(findings, lambda finding: _anonymous(cause([finding]) or state([finding]), finding)):
         evidence = evidence_of(group[0])
-        if evidence and not texts.takes_list(texts.variant("evidence", evidence)):
+        if evidence and not (texts.takes_list(texts.variant("evidence", evidence)) and _fits_all(cause, group)):
             yield _with_others(texts, texts.join([state(group[:1]), cause(group[:1])]), group)
         else:
             yield texts.join([*states(group), cause(group)])
@@ -86,6 +86,11 @@ def _grouped(findings: Iterable[Finding], key: Callable[[Finding], Hashable]) ->
     for finding in findings:
         groups.setdefault(key(finding), []).append(finding)
     return groups.values()
+
+
+def _fits_all(sentence: Callable[[Sequence[Finding], int], str], group: Sequence[Finding]) -> bool:
+    """Whether the facts of each finding give the same sentence. A path may contain its member's name."""
+    return len({sentence(group, example) for example in range(len(group))}) == 1
 
 
 def _names(group: Sequence[Finding]) -> str:

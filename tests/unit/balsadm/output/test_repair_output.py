@@ -68,6 +68,19 @@ def test_members_with_one_cause_share_a_sentence(language):
     assert [[name for name in ("m1", "m2", "m3") if name in line] for line in lines] == [["m1", "m3"], ["m2"]]
 
 
+def test_a_path_with_one_members_name_is_not_stated_for_the_others():
+    def finding(name):
+        evidence = {"id": "data-missing", "host": "localhost", "path": f"/data/{name}.etcd"}
+        return Finding(id="member-down", about=name, remedy="", facts={"reason": "-", "evidence": evidence})
+
+    output, lines, _ = recording()
+
+    output.show(Report(situation=[Faults([finding("m1"), finding("m2")])]))
+
+    (line,) = lines
+    assert line.index("/data/m1.etcd") < line.index("m2")
+
+
 @pytest.mark.parametrize(("has_way_out", "count"), [(True, 1), (False, 2)])
 def test_a_cause_is_explained_once_and_without_a_second_repair(has_way_out, count):
     output, lines, _ = recording()
