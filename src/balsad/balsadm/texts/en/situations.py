@@ -148,7 +148,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.two-histories": "If they use other data, see what keeping that would lose: {command}",
     "situation.address-changed": "¶If the hosts of {members:and} have new addresses, move the members there; no write is lost:",
     "situation.certificates": "A certificate has expired or lacks an address, so {members:and} cannot connect. The data needs no repair. ¶Renew the certificates:",
-    "situation.stopped": "¶The data of {members:and} is in place, so a start is enough and loses no write:",
+    "situation.stopped": "¶The data of {members:and} is in place. If it is intact, a start is enough and loses no write:",
     "situation.failed": "The data of {members:and} is in place. ¶Correct the cause of the error; then a start is enough:",
     "otherwise.clone": "Then: {command}",
     "situation.clone": "{members} has run on a copy of the data of {original}, and so has acted as that member. The copy must stop. If it has overwritten the original's name and client URL, the original then needs a restart, and possibly the leader too. ¶Writes may fail until the original is back, so continue without a pause:",

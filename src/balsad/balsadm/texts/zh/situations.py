@@ -148,7 +148,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.two-histories": "如果应用使用的是其他数据，请查看保留它会丢失什么：{command}",
     "situation.address-changed": "¶如果 {members} 的主机有了新地址，请将成员迁移到新地址；不会丢失写入：",
     "situation.certificates": "证书已过期或缺少地址，因此 {members} 无法连接。数据无需修复。¶请续签证书：",
-    "situation.stopped": "¶{members} 的数据仍在，只需启动即可，不会丢失写入：",
+    "situation.stopped": "¶{members} 的数据仍在。如果数据完好，只需启动即可，不会丢失写入：",
     "situation.failed": "{members} 的数据仍在。¶请排除出错的原因，然后启动即可：",
     "otherwise.clone": "然后：{command}",
     "situation.clone": "{members} 曾在 {original} 的数据副本上运行，因而冒用了该成员的身份。必须停止该副本。如果它已覆盖原成员的名称和客户端 URL，随后还需重启原成员，可能也需重启 leader。¶原成员恢复之前写入可能失败，请连续执行各步：",
