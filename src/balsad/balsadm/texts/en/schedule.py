@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.schedule-no-target": "{name} has no backup target, so the backups would stay on whichever node runs the pod. Set `target` in [clusters.{name}.backup], for example to s3://BUCKET/{name}",
     "problem.schedule-secret-target": "--target contains credentials, which every user of this machine could read in the command line. Set the target and its credentials in {path} instead.",
     "problem.schedule-cron-newline": "A cron line cannot contain a line break. Remove it from the cluster name, the paths and the environment variables, or use --print systemd.",
-    "problem.no-systemd": "systemd is not running on this machine. Save the settings with `balsadm cluster add NAME` and `balsadm backup run --target URL`, then print a job for another scheduler: $ balsadm backup schedule --print cron, or balsadm guard install --print kubernetes",
+    "problem.no-systemd": "systemd is not running on this machine. Save the settings with `balsadm cluster add NAME` and `balsadm backup run --target URL`. For continuous backup, then run `balsadm guard` under your own supervisor. Or print a job for another scheduler: $ balsadm backup schedule --print cron, or balsadm guard install --print kubernetes",
     "problem.systemd": "systemctl failed: {reason}",
     "problem.no-schedule": "{unit} is not installed.",
     "problem.service-ends": "{unit} exited before it stored a backup: {reason}",

@@ -27,7 +27,7 @@ TEXTS: Final[dict[str, str]] = {
     "problem.schedule-no-target": "{name} 没有备份目标，备份会散落在运行 Pod 的各个节点上。请在 [clusters.{name}.backup] 中设置 `target`，例如 s3://BUCKET/{name}",
     "problem.schedule-secret-target": "--target 中含有凭据，本机所有用户都能从命令行看到。请改在 {path} 中设置备份目标及其凭据。",
     "problem.schedule-cron-newline": "cron 行不能包含换行符。请从集群名称、路径和环境变量中去掉换行符，或使用 --print systemd。",
-    "problem.no-systemd": "本机没有运行 systemd。请先用 `balsadm cluster add NAME` 和 `balsadm backup run --target URL` 保存设置，再输出其他调度器的任务：$ balsadm backup schedule --print cron 或 balsadm guard install --print kubernetes",
+    "problem.no-systemd": "本机没有运行 systemd。请先用 `balsadm cluster add NAME` 和 `balsadm backup run --target URL` 保存设置。如需持续备份，再用你自己的进程管理器运行 `balsadm guard`。也可以输出其他调度器的任务：$ balsadm backup schedule --print cron 或 balsadm guard install --print kubernetes",
     "problem.systemd": "systemctl 执行失败：{reason}",
     "problem.no-schedule": "{unit} 未安装。",
     "problem.service-ends": "{unit} 在存储备份之前就退出了：{reason}",
