@@ -42,9 +42,13 @@ KINDS = ["mixed", *soak("balsad", "3.4", "3.5", "3.6", "3.7", release=False)]
 READY_S = 120.0
 ANSWER_S = 60.0
 """The timeout of one call, long enough for a busy machine."""
-_SCRIPT = """if [ "$1" = stop ]; then
-    kill "$(cat {pid})" 2> /dev/null || true
-elif ! grep -q . "/proc/$(cat {pid} 2> /dev/null || echo none)/cmdline" 2> /dev/null; then
+_SCRIPT = """process=$(cat {pid} 2> /dev/null || echo none)
+arguments=$(cat "/proc/$process/cmdline" 2> /dev/null | tr '\\0' ' ')
+# The ID of a member that has ended may belong to another test's process by now.
+case $arguments in '' | *{folder}/*) ;; *) process=none arguments= ;; esac
+if [ "$1" = stop ]; then
+    kill "$process" 2> /dev/null || true
+elif [ -z "$arguments" ]; then
     setsid {command} >> {log} 2>&1 < /dev/null & echo $! > {pid}
 fi
 """
@@ -85,7 +89,7 @@ class Host(Voter):
             *self.flags,
         ]
         texts = {"command": shlex.join(command), "log": self.folder / f"{self.name}.log", "pid": self.pid_path}
-        self.script.write_text(_SCRIPT.format(**texts))
+        self.script.write_text(_SCRIPT.format(folder=self.folder, **texts))
 
     def start(self) -> None:
         subprocess.run(["sh", self.script, "start"], check=True, env=clean_environment())
@@ -93,18 +97,26 @@ class Host(Voter):
     def kill(self) -> None:
         """Send SIGKILL, as a power cut would, and wait for the process to exit."""
         with self.ended(), self._waiting_for_exit(), contextlib.suppress(OSError, ValueError):
-            os.kill(int(self.pid_path.read_text()), signal.SIGKILL)
+            os.kill(self._pid(), signal.SIGKILL)
 
     def stop(self) -> None:
         """Run the stop command, as a service manager would, and wait for the process to exit."""
         with self.ended(), self._waiting_for_exit():
             subprocess.run(["sh", self.script, "stop"], check=True, env=clean_environment())
 
+    def _pid(self) -> int:
+        """The recorded process ID. Raises OSError if it is unused, or belongs to another program by now."""
+        pid = int(self.pid_path.read_text())
+        arguments = Path(f"/proc/{pid}/cmdline").read_bytes()
+        if arguments and os.fsencode(f"{self.folder}/") not in arguments:
+            raise ProcessLookupError(pid)
+        return pid
+
     @contextlib.contextmanager
     def _waiting_for_exit(self) -> Iterator[None]:
         """A process holds its ports and file locks for a while after a signal was sent to it."""
         try:
-            process = os.pidfd_open(int(self.pid_path.read_text()))
+            process = os.pidfd_open(self._pid())
         except (OSError, ValueError):  # never started, or already gone
             process = None
         if process is None:
