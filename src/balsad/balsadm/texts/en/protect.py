@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.password-changed": "The saved password of {user} was rejected. Enter the current one.",
     "protect.not-withdrawn": "Warning: {url} still has the new policy, so guards with the earlier one stand by ({reason}). Run `balsadm protect` again when it can be written.",
     "protect.partners": "Guards on standby: {hosts}",
-    "protect.after-restore": "No backup service is installed on this machine. Unless a guard is running, or this was a rehearsal, run `balsadm protect`.",
+    "protect.after-restore": "This machine knows of no backup service for this cluster. Unless a guard is running, or this was a rehearsal, run `balsadm protect`.",
     "install.record-remains": "Warning: the record of this host's guard could not be removed from the target ({reason}). Other guards report it as lost until `balsadm protect` has run on one of them.",
     "finding.protect-earlier-release": "Continuous backup from {about} to {url} runs an earlier release, so its settings cannot be checked. Upgrade balsadm there, and run `balsadm protect`.",
     "finding.protect-guard-left": "The guard on {about} still uses the former target, {url}, so it would not take over here. ¶Run on that host:",

@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "protect.password-changed": "已保存的 {user} 的密码被拒绝。请输入当前密码。",
     "protect.not-withdrawn": "警告：{url} 中仍是新策略，使用旧策略的 guard 会暂停工作（{reason}）。请在可以写入后再次运行 `balsadm protect`。",
     "protect.partners": "待命的 guard：{hosts}",
-    "protect.after-restore": "本机没有安装备份服务。除非已有 guard 在运行，或这只是一次演练，否则请运行 `balsadm protect`。",
+    "protect.after-restore": "本机不知道此集群有任何备份服务。除非已有 guard 在运行，或这只是一次演练，否则请运行 `balsadm protect`。",
     "install.record-remains": "警告：无法从备份目标中删除本机 guard 的记录（{reason}）。其他 guard 会报告它已失联，直到在其中一台主机上运行 `balsadm protect`。",
     "finding.protect-earlier-release": "{about} 上写入 {url} 的持续备份运行的是较早的版本，无法检查其设置。请在该主机上升级 balsadm 并运行 `balsadm protect`。",
     "finding.protect-guard-left": "{about} 上的 guard 仍在使用原来的备份目标 {url}，因此不会在这里接管。¶请在该主机上运行：",
