@@ -10,7 +10,7 @@ import signal
 import subprocess
 import threading
 import time
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -19,6 +19,7 @@ import pytest
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.guard import actions, state
 from balsad.balsadm.guard.assessment import assess, preflight
+from balsad.balsadm.guard.history import History
 from balsad.balsadm.guard.rules import RULES, Decision, Policy, parse_hours
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.subcommand import run_balsadm
@@ -43,6 +44,17 @@ def lose(host: Host) -> None:
     """Its disk is new."""
     host.kill()
     shutil.rmtree(host.data_dir)
+
+
+@contextmanager
+def actions_in_this_process(action, announce):
+    """The part of a guard that may do `action` at any time."""
+    command, _ = make_root().find(["guard"])
+    command.merged_flags.parse([])
+    context = Context(command, Console(1, 2), Texts("en"), "guard")
+    policy, timings = Policy(actions={action: parse_hours("always")}), replace(PACE, member_s=0.0)
+    with closing(context.session):
+        yield actions.Actions(context, policy, "host:1", announce, timings)
 
 
 @pytest.mark.slow
@@ -82,24 +94,40 @@ def test_a_lost_member_is_observed_while_the_preflight_checks_run(
         return state.read(state.ActionState, state.path_of(state.ActionState, "prod")).history.looked
 
     monkeypatch.setattr(actions, "preflight", slow_preflight)
-    with operated(tmp_path, "3.5", monkeypatch) as cluster:
-        command, _ = make_root().find(["guard"])
-        command.merged_flags.parse([])
-        context = Context(command, Console(1, 2), Texts("en"), "guard")
-        with closing(context.session):
-            policy, timings = Policy(actions={"member": parse_hours("always")}), replace(PACE, member_s=0.0)
-            guard = actions.Actions(context, policy, "host:1", lambda _: None, timings)
-            lose(cluster[1])
-            try:
-                wait_until(lambda: guard.check() or began.is_set(), "the preflight checks begin", interval_s=0.5)
-                before = observed_at()
+    with operated(tmp_path, "3.5", monkeypatch) as cluster, actions_in_this_process("member", print) as guard:
+        lose(cluster[1])
+        try:
+            wait_until(lambda: guard.check() or began.is_set(), "the preflight checks begin", interval_s=0.5)
+            before = observed_at()
 
-                guard.check()
+            guard.check()
 
-                assert observed_at() > before
-            finally:
-                may_end.set()
-                wait_until(lambda: not guard.is_busy, "the preflight checks end")
+            assert observed_at() > before
+        finally:
+            may_end.set()
+            wait_until(lambda: not guard.is_busy, "the preflight checks end")
+
+
+@pytest.mark.long
+def test_a_compaction_without_a_response_has_an_unknown_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def lose_the_response(*_):
+        raise ConnectionResetError
+
+    monkeypatch.setattr(actions, "preflight", lambda *_: "")
+    monkeypatch.setattr(actions, "run_action", lose_the_response)
+    monkeypatch.setattr(History, "revision_before", lambda *_: 10_000)
+    announced = []
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        (tmp_path / "target").mkdir()
+        cluster.config.write_text(
+            f'{cluster.config.read_text()}\n[clusters.prod.backup]\ntarget = "{tmp_path}/target"\n'
+        )
+        with actions_in_this_process("compaction", announced.append) as guard:
+            wait_until(lambda: guard.check() or announced, "a result is announced", interval_s=0.5)
+            guard.stop()
+
+    assert "The result is unknown" in announced[0].text
+    assert "killed" not in announced[0].text
 
 
 @pytest.mark.slow

@@ -210,7 +210,7 @@ class Actions:
         return journal
 
     def _close_orphan(self, log: ActionLog, journal: LogState, action: ActionRecord) -> LogState:
-        """Handle an action that this guard began before it was restarted."""
+        """Handle an action that this guard began before it was restarted, or whose thread ended with an error."""
         try:
             lock = lock_machine(log.prefix)
         except ActionRunningError:

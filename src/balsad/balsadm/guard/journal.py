@@ -31,7 +31,7 @@ class Result(StrEnum):
     CANCELLED = "dropped"
     """Nothing was changed."""
     UNKNOWN = "unknown"
-    """The guard was killed, and no repair is left unfinished."""
+    """The guard was killed or its request failed, and no repair is left unfinished."""
 
 
 @dataclass(frozen=True, slots=True)
