@@ -24,6 +24,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from unittest import mock
 
 from balsad.errors import RequestError
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -151,7 +152,20 @@ def two_that_act(world: World) -> None:
     world.nothing_is_done()
     world.guards.signal(at, signal.SIGCONT)
     world.cluster.wait()
-    world.guards.wait(lambda: len(world.guards.did()) > len(actions_before), "its end")
+
+    def has_each_ended() -> bool:
+        events = [entry["event"] for entry in world.guards.journal() if entry.get("about") == host.name]
+        return events.count("end") == events.count("begin")
+
+    world.guards.wait(has_each_ended, "the end of each action")
+    ends = sorted(world.guards.did()[len(actions_before) :])
+    if "member m3 surprise" in ends:
+        # Its lock expired, and another guard did the repair. It must stop, and an operator must acknowledge that.
+        assert ends == ["member m3 done", "member m3 surprise"], world.guards.told()
+        with mock.patch.dict(os.environ, BALSAD_STATE_DIR=str(world.cluster.folder / f"guard{at}")):
+            for words in (("recover", "abandon"), ("guard", "resume")):
+                result = balsadm(*words, "--yes")
+                assert result.code == 0, result.out + result.error
 
 
 def by_hand(world: World) -> None:
