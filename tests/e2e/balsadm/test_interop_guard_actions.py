@@ -228,7 +228,9 @@ class Sizes:
 @pytest.mark.parametrize("kind", ["3.7", *soak("balsad", "3.5", release=False)])
 def test_the_guard_compacts_and_defragments(kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Compaction, then defragmentation: a member at a time, and the leader last, after another one leads."""
-    with operated(tmp_path, kind, monkeypatch) as cluster:
+    # By default all 300 MB are one batch, which blocks etcd on a slow machine for longer than a request may take.
+    small_batches = f"--{'' if kind == '3.7' else 'experimental-'}compaction-batch-limit=10"
+    with operated(tmp_path, kind, monkeypatch, small_batches) as cluster:
         for number in range(300):
             cluster.put("/jobs/large", f"{number}" + "x" * 1_000_000)
         load = Load(cluster, writers=2, pause_s=0.02)
