@@ -141,7 +141,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.result-done": "The guard {done}. Before the action: {reason}",
     "guard.result-failed": "The guard could not {action}. {reason}",
     "guard.result-surprise": "The guard began to {action}, but the action did not finish or left the cluster unhealthy. {reason}",
-    "guard.result-unknown": "The guard began to {action}, and was interrupted or got no response. The result is unknown, but no repair is left unfinished. {reason}",
+    "guard.result-unknown": "The guard began to {action}, but was stopped or got an error. The result is unknown. No repair is left unfinished. {reason}",
     "guard.result-dropped": "The guard cancelled its attempt to {action}. {reason}",
     "finding.guard-failed": "The guard could not {action}, and will not retry until the failure is acknowledged.",
     "finding.guard-stopped": "The guard began to {action}, but the action did not finish or left the cluster unhealthy. All automatic repairs are suspended until this is acknowledged.",

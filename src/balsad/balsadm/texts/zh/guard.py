@@ -141,7 +141,7 @@ TEXTS: Final[dict[str, str]] = {
     "guard.result-done": "guard {done}。操作之前：{reason}",
     "guard.result-failed": "guard 未能{action}。{reason}",
     "guard.result-surprise": "guard 开始{action}，但操作未完成或之后集群不健康。{reason}",
-    "guard.result-unknown": "guard 在开始{action}后被中断或未收到响应。结果未知，但没有未完成的修复。{reason}",
+    "guard.result-unknown": "guard 在开始{action}后被停止或遇到错误。结果未知，但没有未完成的修复。{reason}",
     "guard.result-dropped": "guard 已取消{action}。{reason}",
     "finding.guard-failed": "guard 未能{action}，在确认该失败之前不会重试。",
     "finding.guard-stopped": "guard 开始{action}，但操作未完成或之后集群不健康。确认之前，所有自动修复均已暂停。",
