@@ -49,6 +49,7 @@ def commands() -> list[Command]:
         switch("merge"),
         switch("delete-new"),
         switch("without-lease"),
+        switch("restore-leases"),
     ]
     return [
         Subcommand(

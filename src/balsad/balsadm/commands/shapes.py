@@ -227,6 +227,7 @@ REBUILT: Final = {
     "survivors": [{"name": str, "cluster_id": str, "term": int, "index": int}],
     "source": str,
     "tail": int,
+    "leased": int,
     "salvage": {
         "base": str,
         "replayed": int,

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final, TypeVar
 
 from balsad.balsadm.backup.catalog.archive import LATEST, RESTORABLE, Archive, Scope
@@ -41,6 +42,7 @@ from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
 from balsad.balsadm.history.file import db_path, reading
+from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_of_file, age_since
 from balsad.balsadm.history.reporting import describe_point, record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
@@ -346,6 +348,8 @@ class OpenedSource:
     """Of the file, or of the full backup that it was built from."""
     description: str
     point: ExactPoint | None = None
+    age_s: float = UNDATED_AGE_S
+    """How old its state is, at least."""
 
 
 @contextmanager
@@ -372,13 +376,28 @@ def opened_source(sources: Sources, name: str, when: str = "", *, needs_users: b
     elif stored is not None:
         sources.output.result["backup"] = stored.url
         with local_file(stored, sources.output) as file, _checked_file(sources, file) as path:
-            yield OpenedSource(path, stored.url, stored.url)
+            yield OpenedSource(path, stored.url, stored.url, age_s=age_of_file(stored.item.modified or time.time()))
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
-            yield OpenedSource(path, name, name)
+            yield OpenedSource(path, name, name, age_s=age_of_path(name))
     else:
         with _checked_file(sources, name) as path:
-            yield OpenedSource(path, name, name)
+            yield OpenedSource(path, name, name, age_s=age_of_path(name))
+
+
+def age_of_path(path: str) -> float:
+    """How old the state of a file or a data dir is, at least. Raises OSError."""
+    files = Path(member).glob("*/*") if (member := member_dir(path)) is not None else [Path(path)]
+    return age_of_file(max((file.stat().st_mtime for file in files if file.exists()), default=time.time()))
+
+
+def age_of_point(point: RestorePoint, request: Request) -> float:
+    """The time since the cluster is last known to have had the state of a restore point."""
+    base = point.chain.base
+    time_ms = request.time_ms or max(point.time_ms, base.time_ms if base.revision == point.revision else 0)
+    if time_ms:
+        return age_since(time_ms / 1000)
+    return max(UNDATED_AGE_S, age_since(base.time_ms / 1000))
 
 
 def stored_snapshot(backups: BackupSettings, given: str) -> StoredSnapshot | None:
@@ -455,4 +474,4 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
             description = output.text("restore.source-target", source=description, url=redact(source.history.url))
         for url in targets.problems if point.evidence is Evidence.END else ():
             description = output.text("restore.source-unread", source=description, url=url)
-        yield OpenedSource(path, point.chain.base.name, description, point)
+        yield OpenedSource(path, point.chain.base.name, description, point, age_of_point(point, own))

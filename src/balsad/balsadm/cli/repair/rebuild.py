@@ -29,7 +29,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.launcher import refuse_for_pods
-from balsad.balsadm.invocation.repairs.rebuild import members_of_source, origin_of, rebuild_cluster
+from balsad.balsadm.invocation.repairs.rebuild import members_of_source, old_leases, origin_of, rebuild_cluster
 from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
 from balsad.balsadm.operations.recover.new_data import write_archives
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving
@@ -145,6 +145,8 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     reached = known_revision(context, cluster, source)
     v2 = read_v2(data_dir) if (data_dir := data_dir_of(source.path)) else V2State()
     with prepared_source(source.path, source.name) as prepared:
+        if (leases := old_leases(context, cluster, source)) is not None:
+            leases.leave_out(prepared)
         os.makedirs(directory, mode=0o700, exist_ok=True)
         restored = write_archives(
             prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved

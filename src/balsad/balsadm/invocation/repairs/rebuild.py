@@ -27,6 +27,7 @@ from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.balsadm.operations.recover.old_leases import OldLeases
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving
 from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, SnapshotSource
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
@@ -97,9 +98,14 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
                 raise
     runner, cluster = launcher.make_runner(), connect(context.session, may_be_down=True)
     with runner.prepared() as journal:
-        snapshot = SnapshotSource(source.path, source.description, in_snapshot)
+        snapshot = SnapshotSource(source.path, source.description, in_snapshot, old_leases(context, cluster, source))
         planner = _make_planner(launcher, action, cluster, journal, origin_of(context, source), snapshot)
         return _run(runner, planner)
+
+
+def old_leases(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> OldLeases | None:
+    """The rule for the source's keys with leases; None if the operator wants all of them."""
+    return None if context.requested.get("restore-leases") else OldLeases(context.output, cluster, source.age_s)
 
 
 def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:

@@ -33,6 +33,7 @@ from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import revision_of
+from balsad.balsadm.operations.recover.old_leases import OldLeases
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_layout import LayoutPlanner
@@ -60,6 +61,8 @@ class SnapshotSource:
     """What messages call it."""
     membership: Membership
     """The members that it lists."""
+    leases: OldLeases | None = None
+    """None if all keys with leases are restored."""
 
 
 class CommandServices(Protocol):
@@ -110,6 +113,8 @@ class RebuildPlanner:
         Making the new data can take minutes, so the second call keeps it, and only checks the members and hosts again.
         """
         if self._first_plan is not None:
+            if self.snapshot is not None and self.snapshot.leases is not None:
+                self.snapshot.leases.require_same_holders()
             return self._layout.check_again(self._first_plan, self.found)
         plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
         self._first_plan = self._layout.complete(plan, self.found)
@@ -210,7 +215,8 @@ class RebuildPlanner:
         self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
         if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
             self.output.find("v2-only", about=snapshot.name)
-        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name))
+        edit_db = None if snapshot.leases is None else snapshot.leases.leave_out
+        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, edit_db=edit_db))
         if plan.drops_v2_keys:
             self.output.find("v2-left", about=snapshot.name, path=snapshot.name)
         return plan

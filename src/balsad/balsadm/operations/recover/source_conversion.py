@@ -16,6 +16,7 @@ Two flags tell the three kinds of source apart:
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -54,6 +55,8 @@ class SourceFile:
     """Whether it was salvaged from damaged files, and lacks writes."""
     salvaged_from: str = ""
     """The fingerprint of the files from which it was salvaged; empty if it was not."""
+    edit_db: Callable[[str], None] | None = None
+    """Changes the compacted db file in place. A restore leaves out the locks of earlier holders: old_leases.py."""
 
 
 def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterPlan:
@@ -69,6 +72,8 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
         compact_source(
             source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
         )
+        if source.edit_db is not None:
+            source.edit_db(db)
     if not plan.is_from_survivor:  # A survivor's data is accepted anyway: a full cluster is better than none.
         require_quota(db, source.name, quota_bytes)
     on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
