@@ -28,6 +28,7 @@ from balsad.server.api.gateway.calls import (
 from balsad.server.api.gateway.dialects import Dialect, GatewayV1, GatewayV2
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
 from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread
+from balsad.server.api.gateway.plain_json import read_plain
 from balsad.server.api.gateway.renderer import Renderer
 from balsad.server.api.gateway.routes import ROUTES, Route
 from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
@@ -40,6 +41,8 @@ _RESERVED: Final = ("grpc-", "te", "content-type", "user-agent", ":")
 _INLINE_BYTES_MAX: Final = 256 << 10
 _INLINE_VALUES_MAX: Final = 512
 """Bodies within both limits are parsed on the event loop, in a few milliseconds at most."""
+_PLAIN_VALUES_MAX: Final = 4096
+"""The same limit for plain bodies, which are read faster. A txn with three lists of 128 entries fits."""
 VALUES_MAX: Final = 250_000
 """Maximum number of JSON values in a body: parsing takes about 300 bytes of memory for each."""
 
@@ -68,7 +71,11 @@ class Gateway:
             self.dialect.refuse_method(responder)
             return
         request.needs_client = route.joins_queue
-        parse = partial(_read_messages, request.body, route, self.dialect)
+        is_short = len(request.body) <= _INLINE_BYTES_MAX
+        if is_short and (messages := _read_plain(request.body, route)):
+            self._on_parsed(request, route, responder, messages)
+            return
+        parse = partial(_read_messages if is_short else _read_long, request.body, route, self.dialect)
         job = self.parse(request, responder, parse, partial(self._on_parsed, request, route, responder))
         if job is not None:
             responder.on_close = partial(setattr, job, "is_canceled", True)
@@ -137,6 +144,17 @@ class Gateway:
 def _count_values(body: bytes) -> int:
     """About the number of JSON values in a body. Commas and brackets within strings count, too; base64 has none."""
     return len(body) - len(body.translate(None, b",[{"))
+
+
+def _read_plain(body: bytes, route: Route) -> list[bytes]:
+    """The encoded request of a plain body with few values; empty for any other body."""
+    message = read_plain(body, route.request) if _count_values(body) <= _PLAIN_VALUES_MAX else None
+    return [] if message is None else [message]
+
+
+def _read_long(body: bytes, route: Route, dialect: Dialect) -> list[bytes]:
+    """`_read_messages` for a body that was too long to be tried as a plain one on the event loop."""
+    return _read_plain(body, route) or _read_messages(body, route, dialect)
 
 
 def _read_messages(body: bytes, route: Route, dialect: Dialect) -> list[bytes]:
