@@ -155,7 +155,7 @@ def check_start(config: ServerConfig) -> None:
     for url in config.listen_client_http_urls:
         if url.address in taken:
             raise StartError(
-                f"cannot bind both --client-listen-urls and --client-listen-http-urls on the same url {url}"
+                f"cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
             )
     compaction_retention(config.auto_compaction_mode, config.auto_compaction_retention)
     if config.enable_v2 and config.v2_deprecation in _V2_GOING:

@@ -85,7 +85,7 @@ def test_a_url_cannot_be_both_a_client_url_and_an_http_url(scheme: str, tmp_path
     with start(balsad(), tmp_path / "data", *flags, healthy=False) as member:
         assert member.process.wait(TIMEOUT_S) == 1
         expected = (
-            f"cannot bind both --client-listen-urls and --client-listen-http-urls on the same url {url}"
+            f"cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
             if scheme == "http"
             else f"must be provided for client url {url} with HTTPS scheme"
         )
