@@ -65,6 +65,9 @@ class View:
     """One committed state of the file."""
 
     __slots__ = (
+        "_decoded_leaf",
+        "_leaf_id",
+        "_leaf_reads",
         "branches",
         "buckets",
         "buckets_read",
@@ -89,6 +92,11 @@ class View:
         # For pages already read: the length in pages of a leaf without buckets. Kept until the free pages are known.
         self.plain_leaves: array[int] | None = None
         self.buckets_read: set[bytes] = set()
+        # The leaf that `get` has read last, and how often in a row.
+        self._leaf_id = 0
+        self._leaf_reads = 0
+        # The bucket and the items of the last leaf that was read repeatedly.
+        self._decoded_leaf: tuple[bytes, dict[bytes, bytes]] = (b"", {})
 
     def load_buckets(self) -> None:
         """Read the names and roots of the top-level buckets. Call this before any other method."""
@@ -182,6 +190,9 @@ class View:
 
     def get(self, name: bytes, key: bytes) -> bytes | None:
         """The value of a key, or None."""
+        decoded_name, items = self._decoded_leaf
+        if key in items and name == decoded_name:
+            return items[key]
         bucket = self.bucket(name)
         page_id = bucket.root
         if page_id == 0:
@@ -192,11 +203,24 @@ class View:
             if branch is None:
                 page = self.first_page(page_id)
                 if page[8] == LEAF:
-                    return find_in_leaf(page, key) if page_span(page) == 1 else self._find_large(page_id, page, key)
+                    if page_span(page) > 1:
+                        return self._find_large(page_id, page, key)
+                    if page_id == self._leaf_id:
+                        self._note_repeated_read(name, page)
+                    else:
+                        self._leaf_id, self._leaf_reads = page_id, 1
+                    return find_in_leaf(page, key)
                 branch = self.branch(page_id)
             at = bisect_right(branch.keys, key) - 1
             page_id = branch.pages[at if at > 0 else 0]
         raise self._too_deep(page_id)
+
+    def _note_repeated_read(self, name: bytes, leaf: bytes) -> None:
+        """Decode a leaf at its second read in a row: a listing of keys that were written in order needs all of it."""
+        self._leaf_reads += 1
+        if self._leaf_reads == 2:
+            keys, values = decode_leaf(leaf)
+            self._decoded_leaf = name, dict(zip(keys, values, strict=True))
 
     def _find_large(self, page_id: int, first: bytes, key: bytes) -> bytes | None:
         """`find_in_leaf` for a leaf with overflow, without copying its other values."""
