@@ -55,6 +55,7 @@ MODULES: dict[str, str] = {
     "balsad.server.core.maintenance.late_watchers": "balsad.server.core.maintenance.unsynced_watchers",
     "balsad.server.api.v3.led_streams": "balsad.server.api.v3.require_leader",
     "balsad.server.config.form": "balsad.server.config.build_info",
+    "balsad.server.mvcc.changed_since": "balsad.server.mvcc.listing_counts",
     "balsad.server.peer.client_tls": "balsad.server.transport.tls.listeners",
     "balsad.server.peer.counts": "balsad.server.peer.metrics",
     "balsad.server.peer.errands": "balsad.server.transport.task_set",

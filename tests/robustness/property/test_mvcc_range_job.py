@@ -135,6 +135,7 @@ def test_compaction_finishes_a_page_but_expires_a_whole_range_at_a_named_revisio
     for number in range(12_000):
         put(store, b"%05d" % number)
     revision = store.current_revision
+    store.range(b"0", b"\0", limit=1)  # an earlier page
     put(store, b"later")
     job = RangeJob(store, b"0", b"\0", revision=revision, limit=limit, count_only=False)
     job.may_expire = True

@@ -45,6 +45,25 @@ def count_up_to(history: bytearray, revision: int) -> int:
     return low
 
 
+def visible_change(history: bytearray, revision: int) -> KeyMeta | None:
+    """The last change at or before a main revision; None if there is none, or it is a tombstone."""
+    # Most reads are for the last change, or for the put before a last tombstone.
+    offset = len(history) - CHANGE_BYTES
+    if offset < 0:
+        return None
+    change: KeyMeta = _unpack_change(history, offset)
+    if change[0] > revision:
+        if not offset:
+            return None
+        change = _unpack_change(history, offset - CHANGE_BYTES)
+        if change[0] > revision:
+            count = count_up_to(history, revision)
+            if not count:
+                return None
+            change = change_at(history, count - 1)
+    return change if change[3] else None
+
+
 def has_tombstone(history: bytearray) -> bool:
     return not all(memoryview(history).cast("Q")[3::4])
 

@@ -31,6 +31,7 @@ from balsad.server.mvcc.history import (
     has_tombstone,
     pack_change,
     take_oldest,
+    visible_change,
 )
 from balsad.server.mvcc.revision import KeyMeta
 from balsad.server.mvcc.sorted_keys import SortedKeys
@@ -138,20 +139,30 @@ class KeyIndex:
         meta = self.live.get(key)
         if meta is not None and meta[0] <= revision:
             return meta
-        history = self.history.get(key)
-        if history is None:
-            return None
-        count = count_up_to(history, revision)
-        if not count:
-            return None
-        change = change_at(history, count - 1)
-        return change if change[3] else None
+        return visible_change(self.history.get(key, _NO_HISTORY), revision)
 
     def count(self, key: bytes, end: bytes) -> int:
         """The number of live keys in a range."""
         if end == b"":
             return 1 if key in self.live else 0
         return self.live_sorted.count(key, end)
+
+    def count_ever(self, key: bytes, end: bytes) -> int:
+        """An upper limit of the number of keys to scan for a range with an end, at an old revision."""
+        return self.live_sorted.count(key, end) + self.dead_sorted.count(key, end)
+
+    def slice_end(self, start: bytes, end: bytes, count: int) -> tuple[bytes, bool]:
+        """The end of a slice with up to `count` live keys and as many deleted ones, and whether it is the last.
+
+        `end` is never b"".
+        """
+        is_last = True
+        for keys in (self.live_sorted, self.dead_sorted):
+            next_keys = keys.between(start, end, count)
+            if len(next_keys) == count:
+                end = next_keys[-1] + b"\0"
+                is_last = False
+        return end, is_last
 
     def keys(self, key: bytes, end: bytes, limit: int) -> list[bytes]:
         """The live keys of a range, in order."""
@@ -165,11 +176,12 @@ class KeyIndex:
         metas: list[KeyMeta] = []
         count = 0
         live = self.live
+        histories = self.history
         for candidate in self._ever(key, end):
             meta = live.get(candidate)
-            # Most keys have not changed since: avoid the call for them.
+            # This is `at`, without a call for the keys that have not changed since.
             if meta is None or meta[0] > revision:
-                meta = self.at(candidate, revision)
+                meta = visible_change(histories.get(candidate, _NO_HISTORY), revision)
                 if meta is None:
                     continue
             count += 1
@@ -187,7 +199,7 @@ class KeyIndex:
         if not dead:
             return live
         alive = self.live
-        live.extend(gone for gone in dead if gone not in alive)
+        live += [gone for gone in dead if gone not in alive]
         live.sort()
         return live
 

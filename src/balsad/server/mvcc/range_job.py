@@ -15,6 +15,7 @@ from balsad.errors import CompactedError
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.key_index import KeyIndex
+    from balsad.server.mvcc.listing_counts import RestCount
     from balsad.server.mvcc.revision import KeyMeta
     from balsad.server.mvcc.store import Store
 
@@ -25,17 +26,8 @@ _FINISHING_STEPS_MAX: Final = 5
 
 
 def slice_end(index: KeyIndex, start: bytes, end: bytes, count: int) -> tuple[bytes, bool]:
-    """The end of a slice with up to `count` live keys and as many deleted ones, and whether it is the last.
-
-    `end` as in the API, but never b"".
-    """
-    is_last = True
-    for keys in (index.live_sorted, index.dead_sorted):
-        next_keys = keys.between(start, end, count)
-        if len(next_keys) == count:
-            end = next_keys[-1] + b"\0"
-            is_last = False
-    return end, is_last
+    """The end of a slice of a range, and whether it is the last; see `KeyIndex.slice_end`."""
+    return index.slice_end(start, end, count)
 
 
 class RangeJob:
@@ -60,10 +52,13 @@ class RangeJob:
         self._key = key
         self._end = end
         self._revision = revision
-        self._limit = limit
+        # A count needs only the first key, from which the rest is counted.
+        self._limit = 1 if count_only else limit
         self._count_only = count_only
         self._index = store.index
         self._next = key
+        self._page: list[bytes] = []  # with a limit: the keys found so far
+        self._rest: RestCount | None = None  # set when the page is full
         self._ended = False
         self._begin()
         store.range_jobs.append(self)
@@ -78,6 +73,8 @@ class RangeJob:
         self.metas = []
         self._index = store.index
         self._next = self._key
+        self._page = []
+        self._rest = None
         # Keys of the newest revision are counted without looking at each.
         is_newest = self.read_at == self.current == store.head
         self.count = store.index.count(self._key, self._end) if is_newest else 0
@@ -112,29 +109,47 @@ class RangeJob:
         store = self._store
         if store.index is not self._index:
             self._begin()
-        index = self._index
-        was_full = 0 < self._limit <= len(self.metas)
-        count = max(count, _COUNTED_AT_ONCE_MIN if was_full else _AT_ONCE_MIN)
-        stop, is_last = slice_end(index, self._next, self._end, count)
-        keys_there, metas, number = index.select(self._next, stop, self.read_at, 0)
+        rest = self._rest
+        if rest is None:
+            is_last = self._read(max(count, _AT_ONCE_MIN))
+        else:
+            is_last = self._count(rest, max(count, _COUNTED_AT_ONCE_MIN))
+        if is_last:
+            self.close()
+        return is_last
+
+    def _read(self, count: int) -> bool:
+        """Read a slice of keys; returns whether the job is complete."""
+        store, index, limit = self._store, self._index, self._limit
+        wanted = limit - len(self._page) if limit else 0
+        if wanted and self._next == self._key:
+            count = min(count, max(wanted, _AT_ONCE_MIN))
+        stop, is_last = index.slice_end(self._next, self._end, count)
+        keys, metas, number = index.select(self._next, stop, self.read_at, wanted)
+        self._next = stop
         if self._counts:
             self.count += number
         if not self._count_only:
-            limit = self._limit
-            if limit and len(self.metas) + number > limit:
-                del keys_there[limit - len(self.metas) :]
-                del metas[len(keys_there) :]
             if self.loads_values:
-                self.kvs += store.values(keys_there, metas)
+                self.kvs += store.values(keys, metas)
             else:
-                self.keys += keys_there
+                self.keys += keys
             self.metas += metas
-            if limit and len(self.metas) >= limit and not is_last:
-                rest = store.count_of_listing(stop, self._end, self.read_at, not was_full) if self._counts else 0
-                if rest is not None:
-                    self.count += rest
-                    is_last = True
-        if is_last:
-            self.close()
-        self._next = stop
-        return is_last
+        if is_last or not limit:
+            return is_last
+        self._page += keys
+        if len(self._page) < limit:
+            return False
+        if not self._counts:
+            store.listings.mark_newest(self.read_at, self._end, self._page, self.count)
+            return True
+        rest = self._rest = store.listings.rest(index, self.read_at, self._page[0], self._end)
+        return rest.gap_keys < _AT_ONCE_MIN and self._count(rest, _AT_ONCE_MIN)
+
+    def _count(self, rest: RestCount, count: int) -> bool:
+        """Count a slice of the keys beyond the full page; returns whether the job is complete."""
+        if not rest.step(count):
+            return False
+        self.count = rest.count
+        self._store.listings.mark_old(self.read_at, self._end, self._page, rest)
+        return True

@@ -16,13 +16,13 @@ from typing import Final
 
 from balsad.base.wire import LAST, MORE, uvarint, varint
 from balsad.errors import CompactedError, FutureRevError
-from balsad.server.mvcc.changed_since import ChangedSince
 from balsad.server.mvcc.compaction import CompactionJob
 from balsad.server.mvcc.event import Event
 from balsad.server.mvcc.hash import HashJob, HashResult, StoredHashes
 from balsad.server.mvcc.history import pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.key_value import without_value
+from balsad.server.mvcc.listing_counts import ListingCounts
 from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend
 from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.mvcc.restore import RestoreJob, restore
@@ -42,10 +42,11 @@ from balsad.server.storage import StorageError
 
 COMPACTION_BATCH = 1000
 NO_READ_LIMIT: Final = -1
+_SLICE_KEYS_MAX: Final = 2000
 
 
 class ReadLimitError(Exception):
-    """A read has exceeded `Store.read_bytes_left`."""
+    """A read has exceeded `Store.read_bytes_left` or `Store.scan_keys_left`."""
 
 
 class RangeResult:
@@ -92,7 +93,10 @@ class Store:
         self.before_discard: list[Callable[[int], None]] = []
         # Set for the duration of a read that has to give up instead of loading more KeyValues.
         self.read_bytes_left = NO_READ_LIMIT
+        # During such a read: the keys that pages at old revisions may still scan beyond their limits.
+        self.scan_keys_left = 0
         self.index = KeyIndex()
+        self.listings = ListingCounts()
         self.cache = ValueCache(cache_bytes_max)
         self.watchers = WatchHub(self)
         # The newest main revision in the index: one more than the current one while a write txn is in progress.
@@ -107,7 +111,6 @@ class Store:
         self._live = self.index.live
         self._kvs = self.cache.kvs
         self._lease_by_key = leases.lease_by_key
-        self._changed = ChangedSince(self)
         # While `put` sends its event: the key, and its cached KeyValue before the put, for watchers with prev_kv.
         self._replaced_key = b""
         self._replaced_kv: bytes | None = None
@@ -128,7 +131,6 @@ class Store:
         if restored is None:
             restored = restore(backend, self.leases)
         self.watchers.restart()
-        self._changed.forget()
         return self._take_over(backend, restored)
 
     def _take_over(self, backend: StoreBackend, restored: RestoreJob) -> tuple[KeyIndex, ValueCache]:
@@ -137,6 +139,7 @@ class Store:
         self.backend = backend
         backend.lend_pending(KEY_BUCKET, self._take_rows)
         self.index = restored.index
+        self.listings = ListingCounts()
         self.cache = ValueCache(self.cache.size_max)
         self._live = self.index.live
         self._kvs = self.cache.kvs
@@ -266,13 +269,16 @@ class Store:
             count = index.count(key, end)
             if count_only or not count:
                 return RangeResult([], [], count, current)
-            kvs, metas = self._newest(index.keys(key, end, limit))
+            keys = index.keys(key, end, limit)
+            # The revision of an open write txn may still change.
+            if count > len(keys) and revision == self.current_revision:
+                self.listings.mark_newest(revision, end, keys, count)
+            kvs, metas = self._newest(keys)
         else:
-            # For later pages of a listing, during other writes, only the page's keys are read.
-            selected = None
-            if (limit or count_only) and end and not self.is_apart:
-                selected = self._changed.select(key, end, revision, limit or 1)
-            keys, metas, count = selected if selected is not None else index.select(key, end, revision, limit)
+            if (limit or count_only) and end:
+                keys, metas, count = self._old_page(key, end, revision, 1 if count_only else limit)
+            else:
+                keys, metas, count = index.select(key, end, revision, limit)
             if count_only or not count:
                 return RangeResult([], [], count, current)
             kvs = self.values(keys, metas)
@@ -280,13 +286,60 @@ class Store:
             kvs = [without_value(kv) for kv in kvs]
         return RangeResult(kvs, metas, count, current)
 
+    def _old_page(self, key: bytes, end: bytes, revision: int, limit: int) -> tuple[list[bytes], list[KeyMeta], int]:
+        """Like KeyIndex.select with a limit, but without looking at all keys. Raises: ReadLimitError."""
+        index = self.index
+        keys: list[bytes] = []
+        metas: list[KeyMeta] = []
+        slice_keys = limit
+        extra_keys = 1
+        while True:
+            stop, is_last = index.slice_end(key, end, slice_keys)
+            found_keys, found_metas, number = index.select(key, stop, revision, limit - len(keys))
+            count = len(keys) + number
+            keys += found_keys
+            metas += found_metas
+            if is_last:
+                return keys, metas, count
+            if len(keys) == limit:
+                break
+            # Some keys did not exist at the revision, and any number of such keys may follow.
+            key = stop
+            extra_keys = min(4 * extra_keys, _SLICE_KEYS_MAX)
+            slice_keys = limit - len(keys) + extra_keys
+            self._count_scan(slice_keys)
+        rest = self.listings.rest(index, revision, keys[0], end)
+        self._count_scan(rest.gap_keys)
+        while not rest.step(_SLICE_KEYS_MAX):
+            pass
+        self.listings.mark_old(revision, end, keys, rest)
+        return keys, metas, rest.count
+
+    def _count_scan(self, keys: int) -> None:
+        """Subtract from `scan_keys_left`. Raises: ReadLimitError."""
+        if self.read_bytes_left != NO_READ_LIMIT:
+            if keys > self.scan_keys_left:
+                raise ReadLimitError
+            self.scan_keys_left -= keys
+
     def values(self, keys: list[bytes], metas: list[KeyMeta]) -> list[bytes]:
         """The KeyValues of these changes, none of which is compacted."""
         kvs: list[bytes] = []
+        live = self._live
+        get = self.backend.get
+        size = 0
+        size_max = self.read_bytes_left
         for place, key in enumerate(keys):
-            kv = self._value(key, metas[place])
-            self.count_read(len(kv))
+            meta = metas[place]
+            # A listing at an old revision spends most of its time here, so an old row is read without further calls.
+            kv = None if live.get(key) == meta else get(KEY_BUCKET, pack_revision(meta[0], UNDERSCORE, meta[1]))
+            if kv is None:
+                kv = self._value(key, meta)
             kvs.append(kv)
+            size += len(kv)
+            if size > size_max and size_max != NO_READ_LIMIT:
+                raise ReadLimitError
+        self.count_read(size)
         return kvs
 
     def count_read(self, size: int) -> None:
@@ -311,29 +364,12 @@ class Store:
                 return kv
         return self.load(revision_key(meta[0], meta[1]))
 
-    def knows_what_changed_since(self, revision: int) -> bool:
-        """Whether keys at an old revision can be listed or counted without looking at all keys of the range."""
-        return not self.is_apart and self._changed.keys(revision) is not None
-
-    def count_of_listing(self, key: bytes, end: bytes, revision: int, may_begin: bool) -> int | None:
-        """The number of keys at an old revision; None if each key must be examined, so far.
-
-        The changes since one revision are tracked. With `may_begin`, this one replaces it.
-        """
-        if self.is_apart or not (may_begin or self._changed.is_tracking(revision)):
-            return None
-        selected = self._changed.select(key, end, revision, 1)
-        return None if selected is None else selected[2]
-
     def size_of(self, key: bytes, end: bytes, revision: int) -> int:
         """An upper limit of the number of keys to scan for a whole range."""
         index = self.index
         if revision <= 0:
             revision = self.current_revision
-        count = index.count(key, end)
-        if revision < self.head and end:
-            count += index.dead_sorted.count(key, end)
-        return count
+        return index.count_ever(key, end) if revision < self.head and end else index.count(key, end)
 
     def get(self, key: bytes) -> bytes | None:
         """The KeyValue of a live key."""
@@ -395,6 +431,7 @@ class Store:
         hash_job = HashJob(self, revision, self.compact_revision) if with_hash else None
         job = CompactionJob(self, revision, hash_job)
         self.compact_revision = revision
+        self.listings.forget_before(revision)
         self.compactions.append(job)
         self._retention.try_release(revision, job.began_tick)
         return job

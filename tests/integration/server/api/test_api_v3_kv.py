@@ -21,6 +21,10 @@ from balsad.errors import (
     ValueProvidedError,
 )
 from balsad.server.api import register_concurrency, register_services
+from balsad.server.api.gateway.dialects import Dialect, GatewayV1, GatewayV2
+from balsad.server.api.gateway.go_scan import GoJsonError
+from balsad.server.api.gateway.handlers import _read_messages
+from balsad.server.api.gateway.routes import ROUTES
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.core.kv.checks import check_operation, check_txn
@@ -139,6 +143,28 @@ def test_the_put_fast_path_matches_the_general_path(puts: list[rpc.PutRequest]) 
 
     assert answers[0] == answers[1]
     assert hashes[0] == hashes[1]
+
+
+@pytest.mark.parametrize("dialect", [GatewayV1(), GatewayV2()])
+def test_a_txn_that_is_nested_too_deep_is_refused_with_the_limit(tmp_path: Path, dialect: Dialect) -> None:
+    def encoded(depth: int, value: bytes) -> bytes:
+        put = b'{"success":[{"requestPut":{"key":"YQ==","value":"%b"}}]}' % value
+        body = b'{"failure":[{"requestTxn":' * depth + put + b"}]}" * depth
+        return _read_messages(body, ROUTES["/v3/kv/txn"], dialect)[0]
+
+    async def scenario() -> None:
+        async with running(tmp_path) as life:
+            api = Api(life)
+            for value in (b"", b"AAAA" * 10_000):
+                assert (await api.ask("txn", encoded(48, value)))[0] == (0, "")
+                for depth in (49, 50, 99):
+                    status, _ = await api.ask("txn", encoded(depth, value))
+                    assert status[0] == 13
+                    assert status[1].endswith("txns are nested too deep (more than 48 levels)")
+
+    in_loop(scenario())
+    with pytest.raises(GoJsonError, match="exceeded max depth"):
+        encoded(101, b"")
 
 
 def test_malformed_request_bytes(tmp_path: Path) -> None:

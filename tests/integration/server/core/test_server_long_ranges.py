@@ -10,7 +10,6 @@ import pytest
 
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
-from balsad.server.config.build_info import is_compiled
 from balsad.server.core.kv.ranges import LargeResponseCache, execute_range
 from balsad.server.core.reads.long_ranges import LongRanges
 from balsad.server.mvcc import RangeJob
@@ -67,8 +66,6 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             api = KvApi(service, Interceptor(service))
             api._long.keys_min = 100
             api._long.at_once = SLICE
-            # Nothing is told from what changed a moment ago.
-            monkeypatch.setattr("balsad.server.mvcc.changed_since.KEYS_MAX", -1)
             steps: list[int] = []
             step = RangeJob.step
 
@@ -80,11 +77,9 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             monkeypatch.setattr(RangeJob, "step", counted)
             turns = 0
             calls: list[tuple[Any, bytes]] = []
-            # Compiled, the table of changes cannot be told to remember nothing.
-            asked = [request for request in ASKED if api._long.is_long(request)]
-            assert len(asked) >= len(ASKED) - 2 * is_compiled()
-            for request in asked:
+            for request in ASKED:
                 wanted = execute_range(service.parts.store, request, service.parts.header.at)
+                service.parts.store.listings.forget_before(10_000)  # it has left its count
                 for _ in range(2):  # the second joins the first
                     call = new_call()
                     api.range(call.given, request.SerializeToString())
@@ -96,12 +91,12 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
                 assert turns < 10_000
                 await asyncio.sleep(0)
             await writing
-            for (call, wanted), request in zip(calls[::2], asked, strict=True):
+            for (call, wanted), request in zip(calls[::2], ASKED, strict=True):
                 assert call.messages == [wanted], request
             for call, wanted in calls:
                 assert call.messages == [wanted]
             assert len(set(steps)) == len(steps), "two slices in one turn of the loop"
-            assert turns >= (len(asked) - 3) * KEYS // SLICE
+            assert turns >= (len(ASKED) - 3) * KEYS // SLICE
             assert service.parts.store.range_jobs == []
             # Now that it has changed, the same bytes are answered anew.
             call = new_call()

@@ -9,10 +9,9 @@ from collections.abc import Callable
 import pytest
 
 from balsad.errors import CompactedError, FutureRevError
-from balsad.server.config.build_info import is_compiled
 from balsad.server.env.real import real_env
 from balsad.server.lease import Lessor
-from balsad.server.mvcc import NoLeases, RangeJob, Store, StoreBackend, changed_since, key_of, lease_of, value_of
+from balsad.server.mvcc import NoLeases, Store, StoreBackend, key_of, lease_of, value_of
 from balsad.server.mvcc.history import change_count, pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.restore import FREEZE_KEYS_MIN
@@ -521,69 +520,6 @@ def test_compaction_steps_are_bounded_for_keys_and_txns_with_many_revisions() ->
     assert job.deleted == job.grouped == 900
     assert len(store.backend.scan(b"key", b"", None)) == rows - 900 + 51
     assert store.index.history == {b"hot": pack_change(last, 0, 2, 501)}
-
-
-@pytest.mark.skipif(is_compiled(), reason="compiled modules keep their own copies of constants")
-@pytest.mark.parametrize("bound", ["BYTES_AT_ONCE", "ROWS_AT_ONCE"])
-def test_pages_of_an_older_revision_read_a_bounded_piece_of_what_came_since(
-    monkeypatch: pytest.MonkeyPatch, bound: str
-) -> None:
-    """Too much for one page is left to the next; far too much, and all keys are walked. The answers are the same."""
-    monkeypatch.setattr(changed_since, bound, 100 if bound == "BYTES_AT_ONCE" else 20)
-    monkeypatch.setattr(changed_since, "REVISIONS_AT_ONCE", 400)
-    backend = MemoryBackend()
-    backend.create_bucket(b"key")
-    backend.create_bucket(b"meta")
-    store = Store(backend, leases=NoLeases())
-    store.restore()
-    for number in range(200):
-        store.put(b"%03d" % number, b"\x0a\x03%03d" % number, b"\x01v", 0)
-    revision = store.current_revision
-    for number in range(0, 200, 2):
-        write = store.write()
-        write.delete_range(b"%03d" % number)
-        write.end()
-    remembered = []
-    for _ in range(6):
-        page = store.range(b"0", b"\0", revision=revision, limit=10)
-        assert (page.count, len(page.kvs)) == (200, 10)
-        remembered.append(store._changed._read_to)
-    assert remembered == sorted(remembered)
-    assert remembered[0] < remembered[-1] == store.current_revision
-    assert store.range(b"0", b"\0", limit=10).count == 100
-    for number in range(500):
-        store.put(b"%03d" % number, b"\x0a\x03%03d" % number, b"\x01w", 0)
-    assert store.range(b"0", b"\0", revision=revision, limit=10).count == 200
-    assert store._changed._read_to < store.current_revision
-
-
-@pytest.mark.long
-def test_page_of_a_listing_ends_at_its_limit_despite_many_updates() -> None:
-    store = Store(MemoryBackend(), leases=NoLeases())
-    store.restore()
-
-    def put(number: int) -> None:
-        store.put(b"%05d" % number, b"\x0a\x05%05d" % number, b"\x01v", 0)
-
-    count = changed_since.KEYS_MAX + 5000
-    for number in range(count):
-        put(number)
-    revision = store.current_revision
-    put(count)
-    first_page = store.range(b"0", b"\0", revision=revision, limit=10)
-    for number in range(count):
-        put(number)
-    write = store.write()
-    write.delete_range(b"20000", b"20007")
-    write.end()
-
-    job = RangeJob(store, b"0", b"\0", revision=revision, limit=10, count_only=False)
-    steps = 1
-    while not job.step(100):
-        steps += 1
-
-    assert (job.count, job.kvs) == (count, first_page.kvs)
-    assert steps < 10
 
 
 @pytest.mark.parametrize("count", [10, 64, 700, 4000])

@@ -23,7 +23,7 @@ from google.protobuf.message import Message
 from balsad.base.go import json as go_json
 from balsad.errors import Code
 from balsad.server.api.gateway.go_scan import Ends, GoJsonError, Span
-from balsad.server.api.gateway.jsonpb import parse
+from balsad.server.api.gateway.jsonpb import NESTED_MAX, parse
 from balsad.server.api.web.responses import JSON, refuse
 from balsad.server.transport import HttpResponder
 
@@ -102,8 +102,10 @@ def _known_names(item: Any, enum: Any) -> Any:
     return "" if isinstance(item, str) and item not in enum.values_by_name else item
 
 
-def _check_fields(value: dict[str, Any], kind: Any) -> None:
+def _check_fields(value: dict[str, Any], kind: Any, depth: int = 0) -> None:
     """Refuse or remove what protobuf's reader wrongly accepts; `kind` is a message's descriptor. Raises ValueError."""
+    if depth > NESTED_MAX:
+        raise ValueError("exceeded max depth")
     seen: set[str] = set()
     for name, item in value.items():
         field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
@@ -121,7 +123,7 @@ def _check_fields(value: dict[str, Any], kind: Any) -> None:
             value[name] = _known_names(item, field.enum_type)
         for element in item if isinstance(item, list) else (item,):
             if field.message_type is not None and isinstance(element, dict):
-                _check_fields(element, field.message_type)
+                _check_fields(element, field.message_type, depth + 1)
             elif field.type == field.TYPE_BYTES and isinstance(element, str):
                 match = _BASE64.fullmatch(element)
                 if match is None or (match[1] and len(element) % 4) or len(element) % 4 == 1:
@@ -144,7 +146,7 @@ class GatewayV2:
             if not isinstance(value, dict):
                 raise ValueError("syntax error (line 1:1): expected an object")
             _check_fields(value, message.DESCRIPTOR)
-            ParseDict(value, message, ignore_unknown_fields=True)
+            ParseDict(value, message, ignore_unknown_fields=True, max_recursion_depth=NESTED_MAX + 1)
         except (ParseError, ValueError, RecursionError) as error:
             raise GoJsonError(f"proto: {error}") from error
 

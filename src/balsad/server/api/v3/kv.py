@@ -9,6 +9,7 @@ from balsad.errors import AuthOldRevisionError, RequestError
 from balsad.server.api.v3.interceptor import Caller, Interceptor, decode
 from balsad.server.api.v3.large_txns import LargeTxns
 from balsad.server.api.v3.range_stream import RangeStreamCall
+from balsad.server.api.v3.txn_decoding import decode_txn
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.checks import check_key, check_operation, check_sorting, check_txn
 from balsad.server.core.kv.ranges import LargeResponseCache
@@ -98,6 +99,7 @@ class KvApi:
         """The response; None if the read is long, or turns out to be large. Raises: CompactedError, FutureRevError."""
         store = self._store
         store.read_bytes_left = self._reads.whole_bytes_max()
+        store.scan_keys_left = self._long.keys_min
         try:
             if not isinstance(read, Txn):
                 return None if self._long.is_long(read) else self._large.execute(raw, read)
@@ -225,7 +227,7 @@ class KvApi:
             if len(raw) > LARGE_BYTES:
                 self._large_txns.submit(call, raw)
                 return
-            request = decode(rpc_pb2.TxnRequest, raw)
+            request = decode_txn(raw)
             raw = known_bytes(request)
             txn = txn_of(request)
         check_txn(txn, self._operations_max, self._checks_sorting)

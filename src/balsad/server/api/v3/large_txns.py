@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING
 
 from balsad.base.slices import in_slices
 from balsad.errors import RequestError
-from balsad.server.api.v3.interceptor import decode
+from balsad.server.api.v3.txn_decoding import decode_txn
 from balsad.server.core.kv.hazards import find_hazards
 from balsad.server.core.kv.read import known_bytes, read_txn
 from balsad.server.core.kv.requests import Txn, txn_of
-from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
@@ -67,7 +66,7 @@ class LargeTxns:
         """The bytes for the log, the checked txn, and its hazards. Raises: RequestError."""
         txn = read_txn(raw, 0, True)
         if txn is None:
-            request = decode(rpc_pb2.TxnRequest, raw)
+            request = decode_txn(raw)
             txn = txn_of(request)
             raw = known_bytes(request)
         self._check(txn)

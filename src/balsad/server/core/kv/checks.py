@@ -36,6 +36,7 @@ _ORDER_MAX: Final = 2
 _TARGET_MAX: Final = 4
 NESTED_MAX: Final = 48
 """Depth of nested txns: protobuf reads 100 nested messages, and the log adds one around a txn."""
+NESTED_TOO_DEEP: Final = f"grpc: error unmarshalling request: txns are nested too deep (more than {NESTED_MAX} levels)"
 
 
 def check_key(request: rpc_pb2.RangeRequest | rpc_pb2.DeleteRangeRequest) -> None:
@@ -92,7 +93,7 @@ def _check_operations(txn: Txn, operations_max: int, checks_sorting: bool, depth
             if operation[0] == TXN:
                 if depth == NESTED_MAX:
                     # Every restart must be able to read the entry from the log.
-                    raise InternalError("grpc: error unmarshalling request: txns are nested too deep")
+                    raise InternalError(NESTED_TOO_DEEP)
                 checkpoint()
                 check_txn(operation[6], left, checks_sorting, depth + 1)
                 continue

@@ -57,35 +57,28 @@ class LongRanges:
         return min(self.keys_min, max(_LONG_KEYS_MIN, LONG_BYTES * rows // size))
 
     def is_long(self, request: rpc_pb2.RangeRequest) -> bool:
-        """Whether the range has to scan `long_from` keys or more."""
+        """Whether the range has to read `long_from` keys or more."""
         end = request.range_end
         if not end:
             return False
         store = self._store
-        keys_min = self.keys_min if request.count_only else self.long_from()
+        keys_min = self.long_from()
         if store.key_count + len(store.index.dead) < keys_min:
             return False
-        # During a long write the present revision is the one before it.
-        revision = request.revision if request.revision > 0 else store.current_revision
-        is_few = request.count_only or 0 < fetched(request) < keys_min
-        is_old = store.compact_revision <= revision < store.head
-        if (is_few and not is_old) or store.size_of(request.key, end, revision) < keys_min:
+        # A page or a count at an old revision may have to scan more. It then gives up: see `Store.scan_keys_left`.
+        if request.count_only or 0 < fetched(request) < keys_min:
             return False
-        return not (is_few and store.knows_what_changed_since(revision))
+        return store.size_of(request.key, end, request.revision) >= keys_min
 
     def keys_of(self, request: rpc_pb2.RangeRequest) -> int:
-        """An upper limit of the number of keys to scan."""
+        """An upper limit of the number of keys to read."""
         end = request.range_end
         if not end:
             return 1
-        store = self._store
-        revision = request.revision
-        fetch_limit = 0 if request.count_only else fetched(request)
-        size = store.size_of(request.key, end, revision)
-        if not request.count_only and not fetch_limit:
-            return size
-        is_old = store.compact_revision <= revision < store.head and revision > 0
-        return size if is_old and not store.knows_what_changed_since(revision) else min(size, fetch_limit)
+        if request.count_only:
+            return 0
+        size = self._store.size_of(request.key, end, request.revision)
+        return min(size, fetched(request) or size)
 
     def rows_of(self, request: rpc_pb2.RangeRequest) -> int:
         """The memory that the plan of a range needs, in rows."""

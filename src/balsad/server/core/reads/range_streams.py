@@ -74,8 +74,6 @@ def _count(store: Store, key: bytes, end: bytes, revision: int) -> Generator[byt
     """Count the keys of the range at the revision."""
     if revision == store.current_revision == store.head:
         return store.index.count(key, end)
-    if store.knows_what_changed_since(revision):
-        return store.range(key, end, revision=revision, count_only=True).count
     job = RangeJob(store, key, end, revision=revision, limit=0, count_only=True)
     try:
         while not job.step(_COUNTED_AT_ONCE):
