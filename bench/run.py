@@ -25,7 +25,19 @@ from pathlib import Path
 import pytest
 
 from balsad import __version__
-from bench.cells import cluster, kubernetes, large, restart, scale, secure, single, small_writes, stress
+from bench.cells import (
+    cluster,
+    gateway,
+    kubernetes,
+    large,
+    old_revisions,
+    restart,
+    scale,
+    secure,
+    single,
+    small_writes,
+    stress,
+)
 from bench.harness.contenders import (
     COMPILED,
     ROOT,
@@ -51,6 +63,8 @@ GROUPS = {
         scale,
         watch_load,
         listing_load,
+        old_revisions,
+        gateway,
         cluster,
         large,
         kubernetes,

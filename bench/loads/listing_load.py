@@ -47,14 +47,14 @@ class _Listing(Connection):
 
     wants_data = True
 
-    def __init__(self, authority: str, keys: int, listings: int) -> None:
+    def __init__(self, authority: str, keys: int, listings: int, revision: int) -> None:
         super().__init__(RANGE, authority)
         self.latencies: list[float] = []
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._keys = keys
         self._listings_left = listings
         self._listed = 0
-        self._revision = 0
+        self._revision = self._given_revision = revision
         self._next_key = PREFIX
         self._parts: list[bytes] = []
 
@@ -90,7 +90,7 @@ class _Listing(Connection):
         self._next_key = response.kvs[-1].key + b"\0"
         if not response.more:
             self._listings_left -= 1
-            self._listed, self._revision, self._next_key = 0, 0, PREFIX
+            self._listed, self._revision, self._next_key = 0, self._given_revision, PREFIX
         if self._listings_left:
             self.request_page(time.perf_counter())
         elif not self.done.done():
@@ -101,8 +101,8 @@ class _Listing(Connection):
             self.done.set_exception(LoadError(f"listing: {reason} {self.failure or ''}"))
 
 
-async def _drive(address: str, keys: int, listings: int, meter: Meter) -> Load:
-    client = _Listing(address, keys, listings)
+async def _drive(address: str, keys: int, listings: int, meter: Meter, revision: int) -> Load:
+    client = _Listing(address, keys, listings, revision)
     try:
         await connect(address, client)
         with meter:
@@ -123,9 +123,9 @@ async def _drive(address: str, keys: int, listings: int, meter: Meter) -> Load:
     )
 
 
-def run_listings(address: str, keys: int, listings: int, meter: Meter) -> Load:
-    """List all keys repeatedly; each page counts as one call. Raises LoadError."""
-    return run_loop(_drive(address, keys, listings, meter))
+def run_listings(address: str, keys: int, listings: int, meter: Meter, revision: int = 0) -> Load:
+    """List all keys repeatedly, at a revision (0: the newest); each page counts as one call. Raises LoadError."""
+    return run_loop(_drive(address, keys, listings, meter, revision))
 
 
 def _cell(keys: int) -> Cell:
