@@ -46,10 +46,13 @@ class Detected:
     """Its unit, manifest, container or process."""
     peer_urls: tuple[str, ...] = ()
     has_data: bool = False
+    is_running: bool = False
     stored_members: tuple[KnownMember, ...] = ()
     """The member list in its database."""
+    stored_revision: int | None = None
+    """The revision of that database, if it lists only this member."""
     initial_endpoints: tuple[str, ...] = ()
-    """Where the other members of its `initial-cluster` would serve, if its data does not list them."""
+    """Where members that its data does not list would serve: those of its `initial-cluster`, and those that list it."""
     obstacle: Problem | None = None
     """Why its unit cannot start, if it has no settings."""
     refusal: Problem | None = None

@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.identity import ServerId
 from balsad.balsadm.cluster.probing import reach, why_unreachable
 from balsad.client.client import Client
 from balsad.client.messages import Member
-from balsad.errors import RequestError
+from balsad.errors import AuthFailedError, PermissionDeniedError, RequestError, UserEmptyError
 
 _CONNECT_S: Final = 1.5
 _REQUEST_S: Final = 3.0
@@ -54,7 +54,8 @@ async def _ask(client: Client, endpoint: str) -> ServerReport | Unknown:
         status = await single.maintenance.status(timeout=_REQUEST_S)
         listed = await single.cluster.members(linearizable=False, timeout=_REQUEST_S)
     except RequestError as error:
-        return Unknown(why_unreachable(error.__cause__ or error))
+        needs_login = isinstance(error, UserEmptyError | PermissionDeniedError | AuthFailedError)
+        return Unknown(why_unreachable(error.__cause__ or error), needs_login=needs_login)
     finally:
         await single.close()
     return ServerReport(

@@ -20,10 +20,8 @@ from urllib.parse import urlsplit
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
-from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected, make_client
-from balsad.balsadm.cluster.identity import Occupant, identify
+from balsad.balsadm.cluster.connection import LOCAL, Connection, Detected
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers
 from balsad.balsadm.hosts.container_routes import ContainerRoutes, endpoints_from_here, is_isolated, listens_only_inside
 from balsad.balsadm.hosts.detection import configured_host, supervisor_of
 from balsad.balsadm.hosts.files import read_file
@@ -41,8 +39,6 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.message import join_messages
-from balsad.client.loops import SmallLoop
-from balsad.ctl.console import Console
 
 _HANDSHAKE_S: Final = 2.0
 _VISIT_S: Final = 10.0
@@ -64,34 +60,6 @@ def detect_cluster(given: Connection, texts: Texts, command: str) -> Connection:
     if len(clusters) > 1:
         return replace(given, detected=Detected(refusal=_several_clusters(clusters, members, texts, command)))
     return _connection_to(clusters[0], given) if clusters else given
-
-
-def with_abandoned_cluster(connection: Connection, console: Console) -> Connection:
-    """Add the endpoints of the cluster that still lists this machine's member, if the member's own data lists no peer.
-
-    That is the state after a restore on this host alone. Commands then see the cluster that the other hosts see.
-    """
-    detected = connection.detected
-    if detected is None or not detected.initial_endpoints or len(detected.stored_members) > 1:
-        return connection
-    loop = SmallLoop()
-    try:
-        client = make_client(connection.of_user("", ""), loop, console)
-    except Problem:  # the command reports it if it needs a connection
-        return connection
-    reports = loop.run(ask_servers(client, [connection.endpoints[0], *detected.initial_endpoints]))
-    loop.run(client.close())
-
-    own, *others = reports.values()
-    endpoints = []
-    for other in others:
-        if not isinstance(own, ServerReport) or not isinstance(other, ServerReport):
-            continue
-        entry = other.member_at(detected.peer_urls)
-        has_served_there = entry is not None and bool(entry.clientURLs)
-        if has_served_there and other.leader_id and identify(own.id, other.id) is Occupant.OTHER_CLUSTER:
-            endpoints.append(other.endpoint)
-    return replace(connection, endpoints=(*connection.endpoints, *endpoints))
 
 
 def route_to_containers(endpoints: Sequence[str]) -> None:
@@ -133,7 +101,9 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         source=first.source,
         peer_urls=first.server.peer_urls,
         has_data=os.path.isdir(f"{first.server.data_dir}/member"),
+        is_running=first.is_running,
         stored_members=stored,
+        stored_revision=_stored_revision(first.server) if len(stored) == 1 else None,
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
     )
@@ -159,6 +129,12 @@ def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:
     from balsad.balsadm.survey.member_files.positions import read_stored_members
 
     return read_stored_members(server.data_dir)
+
+
+def _stored_revision(server: EtcdServer) -> int | None:
+    from balsad.balsadm.survey.member_files.member_list import read_stored_revision
+
+    return read_stored_revision(server.data_dir)
 
 
 def _initial_endpoints(member: InstalledMember) -> Iterator[str]:

@@ -67,6 +67,7 @@ def test_a_file_that_was_edited_after_planning_is_left_alone(tmp_path: Path) -> 
     [
         ("/etc/kubernetes/pki/etcd.pem", "", Installer.NONE),
         ("/etc/kubernetes/pki/etcd/server.crt", "etcd.yaml", Installer.KUBEADM),
+        ("/etc/kubernetes/ssl/etcd/server.crt", "etcd.yaml", Installer.KUBEADM),
         ("/etc/ssl/etcd/ssl/member-a.pem", "", Installer.KUBESPRAY),
         ("/var/lib/rancher/rke2/server/tls/etcd/server-client.crt", "", Installer.RKE2),
         ("/system/secrets/etcd/server.crt", "", Installer.TALOS),

@@ -45,7 +45,8 @@ def check_control_plane(output: Reporter, client_urls: Sequence[str], root: Path
     try:
         manifest = _manifest_path(root, _API_SERVER).read_text(errors="replace")
     except OSError:
-        is_control_plane_host = bool(local_urls) and os.path.exists(root / "pki/apiserver.crt")
+        has_certificate = any(os.path.exists(root / name / "apiserver.crt") for name in ("pki", "ssl"))
+        is_control_plane_host = bool(local_urls) and has_certificate
         return _check_manifests(root, [_API_SERVER]) if is_control_plane_host else []
     if not _uses_cluster(manifest, client_urls, local_urls):
         return _check_other_etcd(root, manifest, local_urls)

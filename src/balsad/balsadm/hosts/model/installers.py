@@ -194,7 +194,9 @@ def recognize(paths: Iterable[str], *, is_static_pod: bool) -> Installer:
     for part, installer in _PATHS.items():
         if part in text:
             return installer
-    return Installer.KUBEADM if is_static_pod and "/pki/etcd/" in text else Installer.NONE
+    # kubespray sets kubeadm's certificatesDir to /etc/kubernetes/ssl.
+    has_kubeadm_certificates = "/pki/etcd/" in text or "/etc/kubernetes/ssl/etcd/" in text
+    return Installer.KUBEADM if is_static_pod and has_kubeadm_certificates else Installer.NONE
 
 
 def start_command(installer: Installer, host: MemberHost) -> str:

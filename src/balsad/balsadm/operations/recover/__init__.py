@@ -9,7 +9,8 @@ Creating a new cluster
     rebuild, rebuild_layout            the planner: its source; its members and hosts
     rebuild_request, rebuild_hosts     what the operator has asked for; the servers that must stop
     outage_gate, partitions, search,   refusals: a quorum, a firewall, newer data at a former address,
-    distribution_procedure             or a product with a procedure of its own
+    distribution_procedure,            a product with a procedure of its own,
+    old_cluster                        or an old member that would keep serving
     survivors, source_choice           choose the newest log, and verify that member's data
     source_report                      what the plan says about that member
     cluster_plan, db_metadata          the plan; what it needs to know about a db file

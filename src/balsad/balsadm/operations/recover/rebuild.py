@@ -33,6 +33,7 @@ from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import revision_of
+from balsad.balsadm.operations.recover.old_cluster import refuse_forgotten_members
 from balsad.balsadm.operations.recover.old_leases import OldLeases
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
@@ -98,7 +99,10 @@ class RebuildPlanner:
 
     def __post_init__(self) -> None:
         self._finder = HostFinder(session=self.session, output=self.output, cluster=self.cluster, request=self.request)
-        self._layout = LayoutPlanner(self.session, self.output, self.cluster, self.journal, self.request, self._finder)
+        listed = Membership() if self.snapshot is None else self.snapshot.membership
+        self._layout = LayoutPlanner(
+            self.session, self.output, self.cluster, self.journal, self.request, self._finder, listed
+        )
         self._first_plan: ClusterPlan | None = None
 
     @cached_property
@@ -209,6 +213,9 @@ class RebuildPlanner:
     def _from_snapshot(self, snapshot: SnapshotSource) -> ClusterPlan:
         """Plan a cluster with the data of a db file. The old cluster may still serve."""
         plan = replace(self._layout.plan_hosts(self.found), old_members=snapshot.membership.members)
+        if not self.request.names_members:
+            found, revision = self.found.membership, revision_of(snapshot.path)
+            refuse_forgotten_members(self.session, self.output, found, snapshot.membership, revision)
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))

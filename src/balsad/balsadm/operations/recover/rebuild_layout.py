@@ -33,6 +33,7 @@ from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import known_series
+from balsad.balsadm.operations.recover.old_cluster import refuse_second_cluster
 from balsad.balsadm.operations.recover.outage_gate import find_emptied_members, quorum_refusal
 from balsad.balsadm.operations.recover.partitions import refuse_partitioned
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
@@ -53,6 +54,8 @@ class LayoutPlanner:
     journal: Journal
     request: RebuildRequest
     finder: HostFinder
+    source_members: Membership
+    """The members that a snapshot lists; none for another source."""
 
     def plan_hosts(self, found: FoundMembers) -> ClusterPlan:
         """Return a plan that has its members and hosts, but no source yet."""
@@ -72,10 +75,15 @@ class LayoutPlanner:
             report_data_dir(self.output, host)
         joining_hosts = [host for host in hosts if host.name in joining_names]
         refuse_partitioned(joining_hosts)
+        gone = self._left_behind(old_cluster, hosts)
+        # A sole member may have started again without its data. Members without IDs come from settings.
+        may_lack_members = not request.names_members and sum(bool(member.id) for member in old_cluster.members) <= 1
+        lists = [old_cluster, self.source_members]
+        refuse_second_cluster(self.cluster, hosts, gone, lists, may_lack_members=may_lack_members)
         return ClusterPlan(
             hosts=tuple(hosts),
             members=tuple(joining_names),
-            gone=self._left_behind(old_cluster, hosts),
+            gone=gone,
             relocation=without_force(self.output, relocation, joining_hosts),  # removes a leftover --force-new-cluster
             stamp=stamp,
             token=f"recovered-{stamp}",

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
-from balsad.server.offline.db_file import open_view
+from balsad.server.offline.db_file import open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import ConfState
@@ -18,6 +18,7 @@ from balsad.server.storage.bolt import View
 
 _V2_BACKUP_URL: Final = "http://use-flag--force-new-cluster:2080"
 """`etcdctl backup` replaces all members by a placeholder with this peer URL."""
+_FAILURES: Final = (OpsError, OSError, ValueError, LookupError, TypeError, struct.error)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,7 +61,13 @@ def stored_members(view: View) -> StoredMembers:
 
 def read_stored_members(data_dir: str) -> tuple[KnownMember, ...]:
     """The member list in a data dir on this machine; empty if its db file cannot be read. Its member may be running."""
-    failures = (OpsError, OSError, ValueError, LookupError, TypeError, struct.error)
-    with suppress(*failures), open_view(DataDir(data_dir).db) as view:
+    with suppress(*_FAILURES), open_view(DataDir(data_dir).db) as view:
         return stored_members(view).members
     return ()
+
+
+def read_stored_revision(data_dir: str) -> int | None:
+    """The revision of that db file; None if it cannot be read."""
+    with suppress(*_FAILURES), open_view(DataDir(data_dir).db) as view:
+        return store_revision(view)
+    return None

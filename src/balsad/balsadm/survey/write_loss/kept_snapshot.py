@@ -73,7 +73,12 @@ class KeptSnapshot(Kept):
         """Whether each acknowledged write is in the kept data, or in one of these members' files."""
         if len(self.mark.member_ids) == 1 and any(map(self.mark.has_all_of, positions)):
             return True  # the only member was salvaged without a loss
-        return covers_newest([position for position in positions if self.can_compare(position)])
+        witnesses = [position for position in positions if self.can_compare(position)]
+        return covers_newest([position for position in witnesses if not self._has_started_again(position)])
+
+    def _has_started_again(self, position: DataPosition) -> bool:
+        """A sole voter cannot lag. Below the snapshot, it has lost data, and its member list may be from its flags."""
+        return len(position.voters) == 1 and position.revision < self.mark.revision
 
     def can_compare(self, position: DataPosition) -> bool:
         """Whether enough is readable for `lacks` to find all of the member's lost writes."""

@@ -90,6 +90,8 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
     "kubernetes.awaits": "Waiting up to {seconds} s for the Kubernetes API server on this machine.",
     "kubernetes.ready": "The Kubernetes API server on this machine is ready.",
+    "problem.old-member-serves": "A member of the old cluster still runs at {endpoint}, and this plan would not stop it. There would be two clusters. Nothing was changed. ¶Run `balsadm recover` on that host, or stop etcd there if its data is obsolete. From here: {command}",
+    "problem.members-forgotten": "The snapshot also lists {members:and}, which this host does not know and cannot reach. A restore here could create a second cluster, and lose newer writes. Nothing was changed. ¶Run `balsadm recover` on one of those hosts. Only if they are lost for good: {command}",
     "finding.control-plane-unchecked": "{component} was not checked ({path}: {reason}). If you have moved that manifest away, move it back.",
     "finding.control-plane-manifest": "etcd works, but the kubelet cannot parse {path}. Correct line {line} ({reason}). ¶To see the lines:",
     "finding.kubernetes-certificates": "etcd works, but these certificates of Kubernetes have expired: {files}. ¶Run this as root, copy {path} to ~/.kube/config, and repeat the repair on each control-plane host:",

@@ -90,6 +90,8 @@ TEXTS: Final[dict[str, str]] = {
     "example.k8s undo": "balsadm k8s undo namespace test --at 2h",
     "kubernetes.awaits": "正在等待本机的 Kubernetes API server，最多 {seconds} 秒。",
     "kubernetes.ready": "本机的 Kubernetes API server 已就绪。",
+    "problem.old-member-serves": "旧集群的一个成员仍在 {endpoint} 运行，而此计划不会停止它，这样会出现两个集群。未做任何更改。¶请在该主机上运行 `balsadm recover`；如果它的数据已废弃，请停止那里的 etcd。从本机运行：{command}",
+    "problem.members-forgotten": "快照中还有成员 {members:and}，但本机不知道它们，也无法访问它们。在这里恢复可能会产生第二个集群，并丢失较新的写入。未做任何更改。¶请在其中一台主机上运行 `balsadm recover`。仅当它们已永久丢失时：{command}",
     "finding.control-plane-unchecked": "未检查 {component}（{path}：{reason}）。如果你移走了该清单，请把它移回来。",
     "finding.control-plane-manifest": "etcd 正常，但 kubelet 无法解析 {path}。请修正第 {line} 行（{reason}）。¶查看各行：",
     "finding.kubernetes-certificates": "etcd 正常，但 Kubernetes 的这些证书已过期：{files}。¶请以 root 身份运行以下命令，把 {path} 复制到 ~/.kube/config，并在每台控制平面主机上重复此修复：",

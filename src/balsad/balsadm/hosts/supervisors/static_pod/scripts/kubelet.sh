@@ -32,7 +32,9 @@ probe_manifests() {
 # Where operators put a manifest to stop its pod. The kubelet would run it as root, so no other user's file counts.
 probe_moved_manifests() {
     parent=${manifests%/*}
-    if [ -f "$parent/pki/etcd/server.crt" ] && [ -d /var/lib/etcd/member ]; then section kubeadm-data; fi
+    if [ -f "$parent/pki/etcd/server.crt" ] || [ -f "$parent/ssl/etcd/server.crt" ]; then
+        if [ -d /var/lib/etcd/member ]; then section kubeadm-data; fi
+    fi
     for file in "$parent"/*etcd* "$parent"/*/*etcd* "$manifests"/.*etcd* "$manifests"/*/*etcd* \
         ~root/etcd*.y*ml* ~root/*/etcd*.y*ml* /tmp/etcd*.y*ml* /tmp/*/etcd*.y*ml*; do
         case $file in *.before-* | *[![:print:]]*) continue ;; esac

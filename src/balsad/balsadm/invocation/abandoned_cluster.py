@@ -1,0 +1,82 @@
+"""Finds the cluster that still lists this machine's member, if the member's own data lists no peer.
+
+That is the state after a restore on this host alone, and after a loss of its data. Its endpoints are added, so that
+commands see the cluster that the other hosts see. It is looked for at the hosts in `initial-cluster`, and then at those
+that connect to the peer port: under kubeadm, that setting may name only the member itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.connection import Connection, Detected, make_client
+from balsad.balsadm.cluster.identity import Occupant, identify
+from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.survey.member_search.callers import find_callers
+from balsad.client.loops import SmallLoop
+from balsad.ctl.console import Console
+
+
+def with_abandoned_cluster(connection: Connection, console: Console) -> Connection:
+    detected = connection.detected
+    if detected is None or len(detected.stored_members) > 1:
+        return connection
+    own_url, *others = connection.endpoints
+    own, reports = _ask(connection, detected, console, [*detected.initial_endpoints, *_on_other_hosts(others, own_url)])
+    if not reports:
+        callers = find_callers(detected.peer_urls, is_running=detected.is_running)
+        urls = likely_client_urls([f"[{host}]:0" if ":" in host else f"{host}:0" for host in callers], [own_url])
+        own, reports = _ask(connection, detected, console, urls)
+
+    # A rebuild and the search for second clusters ask at these, whichever cluster is selected.
+    listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
+    found = _on_other_hosts([*(report.endpoint for report in reports), *listed], own_url)
+    leads = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in others)
+    connection = replace(connection, detected=replace(detected, initial_endpoints=leads))
+    if not any(_prevails(report, own, detected) for report in reports):
+        return connection
+    # The first member of a cluster gets the same IDs when it starts empty, so the order of the endpoints must decide.
+    has_same_id = own is not None and any(own.id.cluster_id == report.id.cluster_id for report in reports)
+    endpoints = [*found, *(others if has_same_id else connection.endpoints)]
+    return replace(connection, endpoints=tuple(dict.fromkeys(endpoints)))
+
+
+def _on_other_hosts(urls: Sequence[str], own_url: str) -> list[str]:
+    return [url for url in urls if address_of(url) != address_of(own_url) and not is_loopback(hostname_of(url))]
+
+
+def _ask(
+    connection: Connection, detected: Detected, console: Console, urls: Sequence[str]
+) -> tuple[ServerReport | None, list[ServerReport]]:
+    """Return the report of this machine's member, and those of the other servers that list it. No password is sent."""
+    if not urls:
+        return None, []
+    loop = SmallLoop()
+    try:
+        client = make_client(connection.of_user("", ""), loop, console)
+    except Problem:  # the command reports it if it needs a connection
+        return None, []
+    own, *others = loop.run(ask_servers(client, [connection.endpoints[0], *urls])).values()
+    loop.run(client.close())
+
+    listing = []
+    for other in others:
+        if isinstance(other, ServerReport) and len(other.members) > 1:
+            entry = other.member_at(detected.peer_urls)
+            if entry is not None and entry.clientURLs:  # it has served there
+                listing.append(other)
+    return own if isinstance(own, ServerReport) else None, listing
+
+
+def _prevails(other: ServerReport, own: ServerReport | None, detected: Detected) -> bool:
+    """Whether the other server's cluster is the real one. It may also be what a rebuild here has left behind."""
+    if own is None:
+        return other.revision > (detected.stored_revision or 0)
+    if other.leader_id and identify(own.id, other.id) is Occupant.OTHER_CLUSTER:
+        return True
+    may_have_started_empty = not detected.initial_endpoints  # otherwise it would have waited for its peers
+    return may_have_started_empty and other.revision > own.revision

@@ -1,0 +1,71 @@
+"""Finds the hosts that connect to the peer port of this machine's member.
+
+A member that has lost its data may have nothing that names the others. They still list it, and try to connect ten times
+a second, with or without a quorum. Source: etcd rafthttp streamReader.
+
+    the member listens    the kernel's table has the connections, including those that were just closed
+    it does not           its port is opened for a moment; nothing is read or sent
+"""
+
+from __future__ import annotations
+
+import socket
+import sys
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from ipaddress import IPv6Address, ip_address
+from pathlib import Path
+from typing import Final
+
+from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+
+_LISTEN_S: Final = 0.5
+_CALLERS_MAX: Final = 16
+
+
+def find_callers(peer_urls: Iterable[str], *, is_running: bool) -> list[str]:
+    """List the IP addresses of other machines that connect to these URLs. They need not be members."""
+    callers: list[str] = []
+    for url in peer_urls:
+        host, port = hostname_of(url), address_of(url).rpartition(":")[2]
+        if is_loopback(host) or not port.isdecimal():
+            continue
+        callers += _connected_to(int(port))
+        if not is_running:  # a starting process is about to need its port
+            callers += _listen_briefly(host, int(port))
+    return sorted({caller for caller in callers if not is_loopback(caller)})[:_CALLERS_MAX]
+
+
+def _connected_to(port: int) -> Iterator[str]:
+    for table in ("/proc/net/tcp", "/proc/net/tcp6"):
+        with suppress(OSError):  # the kernel may lack IPv6
+            yield from remote_addresses(Path(table).read_text(), port)
+
+
+def remote_addresses(table: str, local_port: int) -> Iterator[str]:
+    """Parse rows such as `0: 0100090A:094C 0200090A:D2F0 ...`, whose addresses are words in native byte order."""
+    for row in table.splitlines()[1:]:
+        _, local, remote, *_ = row.split()
+        if int(local.partition(":")[2], 16) != local_port:
+            continue
+        digits = remote.partition(":")[0]
+        words = (int(digits[start : start + 8], 16) for start in range(0, len(digits), 8))
+        address = ip_address(b"".join(word.to_bytes(4, sys.byteorder) for word in words))
+        yield str((address.ipv4_mapped or address) if isinstance(address, IPv6Address) else address)
+
+
+def _listen_briefly(host: str, port: int) -> list[str]:
+    callers = []
+    deadline = time.monotonic() + _LISTEN_S
+    # The port may be in use, and the address may not be this machine's. The timeout ends the loop.
+    with suppress(OSError, OverflowError, UnicodeError):
+        family, _, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+        with socket.create_server(address, family=family) as listener:
+            while (left_s := deadline - time.monotonic()) > 0:
+                listener.settimeout(left_s)
+                connection, caller = listener.accept()
+                connection.close()
+                callers.append(caller[0])
+    return callers

@@ -1,0 +1,45 @@
+"""A host that has lost its data, and whose settings name no other member, must not become a second cluster."""
+
+import json
+import subprocess
+
+import pytest
+
+from tests.kit import judges
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.hosts.recover_hosts import operated
+
+
+@pytest.mark.slow
+def test_a_restore_asks_the_members_that_only_its_snapshot_lists(tmp_path, monkeypatch):
+    snapshot = tmp_path / "nightly.db"
+
+    def restore():
+        result = balsadm("restore", snapshot, "--dry-run", "-w", "json")
+        return result.code, json.loads(result.out)
+
+    def refused_endpoint():
+        code, output = restore()
+        assert (code, output["findings"][-1]["id"]) == (3, "old-member-serves"), output
+        return output["next"][0].rpartition("=")[2]
+
+    with operated(tmp_path, "3.6", monkeypatch) as cluster:
+        first, second, third = cluster.hosts
+        save = [judges.judge("3.6", "etcdctl"), f"--endpoints={first.client_url}", "snapshot", "save", snapshot]
+        subprocess.run(save, check=True, capture_output=True)
+        cluster.initial = f"{first.name}={first.peer_url}"
+        cluster.begin_anew("--initial-cluster-token=empty", hosts=[first])
+        cluster.wait(second, third)
+        cluster.config.with_suffix(".members.json").unlink(missing_ok=True)
+        cluster.hosts = [first]
+        cluster.write_config({first.name: ""})
+        cluster.hosts = [first, second, third]
+
+        assert refused_endpoint() in (second.client_url, third.client_url)
+
+        third.kill()  # the second has no quorum now, but the newest data
+        assert refused_endpoint() == second.client_url
+
+        second.kill()
+        code, output = restore()
+        assert (code, output["result"]["lost_writes"]["state"]) == (0, "unknown"), output
