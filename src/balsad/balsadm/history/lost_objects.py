@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
-from balsad.balsadm.history.comparison import Side
+from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.object_layout import NAMESPACES, ObjectLayout
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
 from balsad.balsadm.output.report import NextStep
@@ -54,12 +54,14 @@ class LostObjects:
         return balsadm("k8s undo", kind_name(directory), name, *flags, "--at", copy)
 
 
-def find_lost_objects(copy: Side) -> LostObjects | None:
+def find_lost_objects(comparison: Comparison) -> LostObjects | None:
     """Describe the copy's side of a comparison. None if it is not Kubernetes' data."""
+    copy = comparison.theirs
     if not copy.kubernetes_roots:
         return None
     absent = set(copy.own).difference(copy.leased, copy.rewritten)
-    return describe_objects(copy.kubernetes_roots[0], absent, copy.rewritten)
+    # An API server on an empty store creates its own kube-system, which is no version of the cluster's.
+    return describe_objects(copy.kubernetes_roots[0], absent, copy.rewritten if comparison.is_related else ())
 
 
 def describe_objects(root: str, absent: set[bytes], rewritten: Iterable[bytes]) -> LostObjects:

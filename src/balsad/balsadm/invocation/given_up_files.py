@@ -26,7 +26,7 @@ def ways_to_merge(files: Sequence[DataCopy]) -> Report:
     for copy in _with_lost_keys(files):
         assert copy.comparison is not None, "it has own keys"
         can_be_merged = copy.comparison.common is not None and copy.is_trusted
-        objects = find_lost_objects(copy.comparison.theirs)
+        objects = find_lost_objects(copy.comparison)
         steps += ways_back(copy.name, objects, Note("copy.merge", {"name": copy.name}) if can_be_merged else None)
     return Report(next_steps=steps)
 

@@ -171,7 +171,7 @@ def _novelty(member: Installation) -> tuple[bool, tuple[int, ...]]:
 def _report_kubeadm_steps(output: Reporter, member: Installation, request: AddRequest) -> None:
     hosts = {"existing": member.host.place, "new": request.ssh or "localhost"}
     is_stacked = supervisor_of(member.host).runs_control_plane()
-    names = ("certs", "token", "join") if is_stacked else ("config", "copy", "add", "manifest", "promote")
+    names = ("node", "certs", "token", "join") if is_stacked else ("config", "copy", "add", "manifest", "promote")
     facts = {
         "address": request.address,
         "name": request.name,

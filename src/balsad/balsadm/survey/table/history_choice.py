@@ -91,7 +91,7 @@ def _advise(case: Case, ours: DataCopy, others: Sequence[DataCopy]) -> Situation
 
     if should_merge and facts.has_quorum:
         go_back = recover_with("--from", theirs.name, "--dry-run")
-        if theirs.comparison and (objects := find_lost_objects(theirs.comparison.theirs)):
+        if theirs.comparison and (objects := find_lost_objects(theirs.comparison)):
             choice = replace(choice, id=SituationId.WRITES_ELSEWHERE, command=keep_ours, otherwise=go_back)
             return replace(choice, objects=objects).with_facts(variant="objects")
         merge = balsadm("restore", theirs.name, "--merge")

@@ -44,7 +44,7 @@ def describe_loss(
         is_other_history=is_proven_by_keys and _are_writes_of_other_history(estimate, member, comparison),
         may_be_earlier_state=theirs.may_be_earlier_state,
         can_be_merged=comparison.common is not None and bool(own_keys(theirs)),
-        objects=find_lost_objects(theirs),
+        objects=find_lost_objects(comparison),
     )
 
 

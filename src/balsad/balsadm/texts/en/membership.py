@@ -44,6 +44,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.create-record": "Add the cluster {name} to {path}",
     "step.create-install": "Install {member} on {host}: the user etcd, {files}",
     "step.create-start": "Start all members and check that each is healthy",
+    "kubeadm.step-node": "On {existing}, delete a former node of this name, and that of any host that it replaces: kubectl delete node {name} --ignore-not-found",
     "kubeadm.step-certs": "On {existing}, upload the certificates and note the certificate key: kubeadm init phase upload-certs --upload-certs",
     "kubeadm.step-token": "On {existing}, print the join command: kubeadm token create --print-join-command",
     "kubeadm.step-join": "On {new}, run that command with more flags: kubeadm join ... --control-plane --certificate-key KEY --apiserver-advertise-address {address} --node-name {name}",

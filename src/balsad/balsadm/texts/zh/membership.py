@@ -44,6 +44,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.create-record": "将集群 {name} 添加到 {path}",
     "step.create-install": "在 {host} 上安装 {member}：用户 etcd、{files}",
     "step.create-start": "启动所有成员并逐一检查是否健康",
+    "kubeadm.step-node": "在 {existing} 上删除同名的旧节点，以及被它替换的主机的节点：kubectl delete node {name} --ignore-not-found",
     "kubeadm.step-certs": "在 {existing} 上上传证书并记下证书密钥：kubeadm init phase upload-certs --upload-certs",
     "kubeadm.step-token": "在 {existing} 上输出加入命令：kubeadm token create --print-join-command",
     "kubeadm.step-join": "在 {new} 上追加参数运行该命令：kubeadm join ... --control-plane --certificate-key KEY --apiserver-advertise-address {address} --node-name {name}",
