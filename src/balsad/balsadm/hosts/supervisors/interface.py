@@ -260,6 +260,18 @@ class Supervisor(ABC):
         """Whether it also runs a Kubernetes API server on the host."""
         return False
 
+    def has_api_server(self) -> bool:
+        """Whether that API server has ever run. Only then do the next two methods apply."""
+        return False
+
+    def restart_control_plane(self) -> None:
+        """Restart it, the controller manager, the scheduler and the kubelet. Returns once the old ones have exited."""
+        raise NotImplementedError
+
+    def why_api_server_not_ready(self) -> str | None:
+        """The error or the failed checks of its /readyz; None if it is ready."""
+        raise NotImplementedError
+
     def read_start_command(self) -> EtcdServer | None:
         """The server that an operator's start command would run, where that is unambiguous."""
         return None

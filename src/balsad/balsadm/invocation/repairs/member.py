@@ -42,7 +42,8 @@ def recover_member(launcher: Launcher, action: RecoverMember) -> None:
         if planner.old.status is None and planner.old.member.ID:
             refuse_expired_certificates(context, [planner.old])
             report_hidden(context, members)
-        plan = planner.plan(journal, upgraded_to(context.session.connection.title, planner.old.name), script_dir)
+        version = upgraded_to(context.session.connection.title, planner.old.name)
+        plan = planner.plan(journal, version, script_dir, is_diagnosed=launcher.survey is not None)
         if launcher.survey is None:  # otherwise the diagnosis has described the member
             _report_member(context, planner.old, planner.others, plan.host)
         return plan

@@ -22,6 +22,9 @@ Creating a new cluster
     cluster_startup                    waits for the new members
     rebuild_goal, rebuild_outcome      compare the result with the source, and report it
 
+Both
+    control_planes                     restart the clients that have cached the old data, or say which to restart
+
 Other repairs
     free_space, defrag_space           compact and defragment a full database; the disk space for that
     space_plan, space_goal             its plan; the check of its result

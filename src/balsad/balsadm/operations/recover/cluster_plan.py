@@ -22,6 +22,7 @@ from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.membership.relocation import Relocation
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark
 
@@ -65,6 +66,8 @@ class ClusterPlan:
     """The oldest release that opens the source, and therefore the new data."""
     relocation: Relocation = field(default_factory=Relocation)
     """What the hosts need to serve at the addresses of --members."""
+    control_planes: ControlPlanes = field(default_factory=ControlPlanes)
+    """Those of the new members' hosts on which Kubernetes is restarted."""
     stages_first: bool = False
     """Whether the planner has made the new db, so that STAGE sends it before any member stops."""
 

@@ -19,6 +19,7 @@ from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes
 
 NOT_LISTED: Final = 0
 """`MemberPlan.old_id` of a member that the cluster does not list, so that none is removed."""
@@ -44,6 +45,10 @@ class MemberPlan:
     """Its health when the plan was made. The plan under the lock must agree with the confirmed one."""
     upgraded_to: str = ""
     """The version to which an upgrade has switched it, ahead of the others; empty if there is none."""
+    was_in_other_cluster: bool = False
+    """Whether a server of another cluster responded at its address."""
+    control_planes: ControlPlanes = field(default_factory=ControlPlanes)
+    """Those of all members, if its own host has one."""
     new_id: int = 0
     """The ID of the new member; 0 until it is added."""
 

@@ -21,6 +21,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember, is_peer_url
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url
@@ -34,6 +35,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.recover.member_plan import NOT_LISTED, MemberPlan, reinstall_commands
 from balsad.balsadm.operations.recover.member_selection import find_member, has_name_or_id, is_nameless_at
 from balsad.balsadm.operations.recover.partitions import can_test_connections, refuse_isolated
@@ -62,11 +64,14 @@ class MemberPlanner:
         self._peer_url = self._resolve_peer_url(action)
         self.old, self.others = find_member(members, action.member, self._peer_url)
 
-    def plan(self, journal: Journal, upgraded_to: str, script_dir: str = "") -> MemberPlan:
+    def plan(
+        self, journal: Journal, upgraded_to: str, script_dir: str = "", *, is_diagnosed: bool = False
+    ) -> MemberPlan:
         """Find and check the member's host, and return the plan.
 
         `upgraded_to`: the version to which an upgrade has switched the member, ahead of the others.
         `script_dir`: the directory of --print. The host need not be reachable then, so it is not checked.
+        `is_diagnosed`: whether `balsadm recover` has chosen the repair, and checks the local API server afterwards.
         """
         old, others = self.old, self.others
         is_listed = old.member.ID != NOT_LISTED
@@ -90,6 +95,8 @@ class MemberPlanner:
             data_version=series_name(oldest_series(others)),
             was_healthy=old.is_healthy,
             upgraded_to=upgraded_to,
+            was_in_other_cluster=old.health is Health.FOREIGN,
+            control_planes=ControlPlanes() if script_dir else self._find_control_planes(host, is_diagnosed),
         )
         if not script_dir:
             self._require_disk_space(plan)
@@ -154,6 +161,15 @@ class MemberPlanner:
         survivor = max(self.others, key=lambda other: other.is_healthy).member
         names = ClusterNames(survivor=hostname_of(survivor.peerURLs[0]), member_id=known.id)
         return inspect_member(self._session, known).require_control(Task.REPLACE_MEMBER, names)
+
+    def _find_control_planes(self, host: MemberHost, is_diagnosed: bool) -> ControlPlanes:
+        own = find_control_planes([host], is_local_checked=is_diagnosed)
+        if not own.hosts:
+            return own
+        peers = [known_member(other) for other in self.others if other.is_healthy]
+        inspected = on_all(peers, lambda peer: inspect_member(self._session, peer))
+        reachable = [installation.host for installation in inspected if installation.problem is None]
+        return find_control_planes([host, *reachable], is_local_checked=is_diagnosed)
 
     def _require_disk_space(self, plan: MemberPlan) -> None:
         """Require space for the largest database of the others. `find_member` has required that they have a quorum."""

@@ -132,11 +132,14 @@ class NewCluster(Operation[ClusterPlan]):
         steps += plan.relocation.steps_after_stop(plan.stamp)
         paths = ", ".join(sorted({host.data_dir for host in plan.hosts}))
         steps.append(Step(RebuildStep.PLACE, self._place, {"paths": paths}, starts=plan.joining_hosts))
+        steps += plan.control_planes.restart_steps(plan.joining_hosts)
         steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up))
         return steps
 
     def outcome(self) -> Outcome:
-        return describe_outcome(self.plan, self.journal, self.cluster, self.runtime.session.connection.label)
+        outcome = describe_outcome(self.plan, self.journal, self.cluster, self.runtime.session.connection.label)
+        not_ready = self.plan.control_planes.await_ready(self.runtime.output, self.plan.joining_hosts)
+        return replace(outcome, findings=(*outcome.findings, *not_ready))
 
     # ---- the steps
 

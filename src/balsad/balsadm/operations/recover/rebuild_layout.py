@@ -32,6 +32,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.verification import require_silent
 from balsad.balsadm.operations.membership.relocation import Relocation, plan_relocation, without_force
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.control_planes import find_control_planes
 from balsad.balsadm.operations.recover.db_metadata import known_series
 from balsad.balsadm.operations.recover.old_cluster import refuse_second_cluster
 from balsad.balsadm.operations.recover.outage_gate import find_emptied_members, quorum_refusal
@@ -112,7 +113,8 @@ class LayoutPlanner:
             gone = ", ".join(member.name for member in plan.gone)
             self.output.add_cost(Note("rebuild.gone-majority", {"members": gone}))
         versions = [plan.former_version, *known_series(plan.hosts), *self._running_series(found)]
-        return replace(plan, former_version=max(versions, key=series_of))
+        control_planes = find_control_planes(plan.joining_hosts, is_local_checked=self.request.is_diagnosed)
+        return replace(plan, former_version=max(versions, key=series_of), control_planes=control_planes)
 
     def _running_series(self, found: FoundMembers) -> list[str]:
         """Return the release series of the members that respond. During an upgrade, their data has an older one."""

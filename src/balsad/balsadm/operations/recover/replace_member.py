@@ -26,20 +26,23 @@ from typing import Final
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.next_command import Advice, balsadm
+from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name, script_name
-from balsad.balsadm.operations.engine.data_gate import Displacement, rules_out_loss
+from balsad.balsadm.operations.engine.data_gate import LOST_WRITES, Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.recover.control_planes import advise_restart_of_clients
 from balsad.balsadm.operations.recover.member_exchange import add_replacement, remove_old_member
 from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.balsadm.texts import Note
 from balsad.errors import MemberNotLearnerError
 
@@ -145,6 +148,9 @@ class ReplaceMember(Operation[MemberPlan]):
         if not plan.was_listed:
             steps.append(Step(MemberStep.PROMOTE, self._promote, text_fields))
         steps.append(Step(MemberStep.COMPARE, self._await_and_clean_up, text_fields))
+        steps += plan.control_planes.restart_steps([plan.host])
+        if self._has_served_other_history():
+            steps += plan.control_planes.rolling_steps(plan.host)
         return steps
 
     def outcome(self) -> Outcome:
@@ -153,9 +159,22 @@ class ReplaceMember(Operation[MemberPlan]):
         if plan.script_dir:
             script = shlex.quote(script_name(plan.member))
             done = Note("member.printed", {"name": plan.member, "path": plan.script_dir, "script": script})
+        restarted, next_steps = [plan.host], []
+        if self._has_served_other_history():
+            restarted = list(plan.control_planes.hosts)
+            next_steps.append(advise_restart_of_clients(plan.member, restarted))
         return Outcome(
-            result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir}, sentences=(done,)
+            result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir},
+            sentences=(done,),
+            next_steps=tuple(next_steps),
+            findings=tuple(plan.control_planes.await_ready(self.runtime.output, restarted)),
         )
+
+    def _has_served_other_history(self) -> bool:
+        """Whether its clients may have read keys or revisions that the cluster does not have."""
+        lost = of_plain(LostWrites, self.journal.facts.get(LOST_WRITES, {}))
+        has_other_keys = any(loss.own.count or loss.conflicts.count or loss.deleted.count for loss in lost.keys)
+        return self.plan.was_in_other_cluster or has_other_keys or bool(lost.members or lost.serving)
 
     def _needs_backup(self) -> bool:
         """Whether a write may be lost. A resumed operation keeps its first decision, and so its list of steps."""

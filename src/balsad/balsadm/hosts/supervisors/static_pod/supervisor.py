@@ -42,6 +42,7 @@ from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 KUBEADM_MANIFEST: Final = "/etc/kubernetes/manifests/etcd.yaml"
 _RUNTIME_PREFIX: Final = re.compile(r"^\S+ std(?:out|err) [FP] ")
 _KUBELET: Final = load_script(__name__, "kubelet.sh")
+_CONTROL_PLANE: Final = load_script(__name__, "control_plane.sh")
 CONTROL: Final = assign(start_mark=START_MARK) + _KUBELET + load_script(__name__, "control.sh")
 
 
@@ -151,7 +152,28 @@ class StaticPodSupervisor(ShellSupervisor):
         return kept_path(_outside(path) if path == self.host.manifest else path, stamp)
 
     def runs_control_plane(self) -> bool:
-        return exists(self._machine, os.path.join(os.path.dirname(self.host.manifest), "kube-apiserver.yaml"))
+        return exists(self._machine, self._api_manifest)
+
+    @property
+    def _api_manifest(self) -> str:
+        return os.path.join(os.path.dirname(self.host.manifest), "kube-apiserver.yaml")
+
+    def has_api_server(self) -> bool:
+        return bool(self._call_control_plane("has_api_server"))
+
+    def restart_control_plane(self) -> None:
+        self._call_control_plane("restart_control_plane")
+
+    def why_api_server_not_ready(self) -> str | None:
+        response = self._call_control_plane("probe_api_server")
+        if response == "ok":
+            return None
+        failed_checks = re.findall(r"\[-\]([\w/-]+)", response)
+        return f"/readyz: {' '.join(failed_checks) or ' '.join(response.split())[:200]}"
+
+    def _call_control_plane(self, function: str) -> str:
+        script = _CONTROL_PLANE.call(function, api_manifest=self._api_manifest)
+        return self._machine.run(script, timeout_s=STOP_WAIT_S).strip()
 
     def pull_command(self, image: str) -> str:
         return self.host.command_from_here(f"crictl pull {quote(image)}")
