@@ -103,3 +103,10 @@ def test_marks_are_bounded_and_end_with_their_revision(store: Store) -> None:
 
     store.compact(put(store, b"other"))
     assert len(store.listings) == 0
+
+
+def test_a_mark_at_the_key_zero_is_not_taken_for_an_open_end(store: Store) -> None:
+    revision = put(store, b"\0")
+    put(store, b"other")
+
+    assert [store.range(b"\0", b"l", revision=revision, count_only=True).count for _ in range(2)] == [COUNT + 1] * 2
