@@ -185,6 +185,12 @@ def _latency(run: Run) -> str:
     return _value_table("Latency", rows)
 
 
+def _old_revisions_and_json(run: Run) -> str:
+    rows = [Comparison(line.label, run.results(line), "cpu_s") for line in published.OLD_REVISIONS]
+    rows += [Comparison(line.label, run.results(line), "cpu_us") for line in published.JSON_TXNS]
+    return _value_table("CPU time", rows)
+
+
 def _stress(run: Run) -> str:
     return "\n\n".join(
         _value_table(
@@ -227,6 +233,7 @@ PARTS: Final = (
     Part("kubernetes", published.KUBERNETES, [_kubernetes]),
     Part("puts", [published.PUT], [_puts]),
     Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _latency]),
+    Part("old revisions", [*published.OLD_REVISIONS, *published.JSON_TXNS], [_old_revisions_and_json]),
     Part("stress", [published.STRESS], [_stress]),
     Part("restart", [published.RESTART], [_restart]),
     Part("maintenance", published.MAINTENANCE, [_maintenance]),

@@ -49,11 +49,11 @@ def _run(puts: int, settings: Settings) -> Samples:
         return settings.run_rounds(lambda contender: _measure(members[contender.build], puts, requests))
 
 
-def cell_name(puts: int) -> str:
+def _cell_name(puts: int) -> str:
     return f"JSON txn of {puts} {'put' if puts == 1 else 'puts'}"
 
 
 def cells(is_quick: bool) -> list[Cell]:
     limits = thresholds.both_builds(Threshold("cpu_us", at_most=2.0))
     counts = PUT_COUNTS[-1:] if is_quick else PUT_COUNTS
-    return [Cell(GROUP, cell_name(puts), limits, partial(_run, puts)) for puts in counts]
+    return [Cell(GROUP, _cell_name(puts), limits, partial(_run, puts)) for puts in counts]

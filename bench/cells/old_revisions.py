@@ -47,10 +47,6 @@ CHANGES: Final[dict[str, Callable[[str, int], None]]] = {
 }
 
 
-def cell_name(keys: int, change: str) -> str:
-    return f"listing of {keys:,} keys after {change}"
-
-
 def _run(keys: int, change: str, settings: Settings) -> Samples:
     revisions: dict[str, list[int]] = {}
 
@@ -72,7 +68,7 @@ def _run(keys: int, change: str, settings: Settings) -> Samples:
 def cells(is_quick: bool) -> list[Cell]:
     limits = thresholds.both_builds(Threshold("cpu_s", at_most=1.0))
     return [
-        Cell(GROUP, cell_name(keys, change), limits, partial(_run, keys, change))
+        Cell(GROUP, f"listing of {keys:,} keys after {change}", limits, partial(_run, keys, change))
         for keys in ((2000,) if is_quick else (20_000, 200_000))
         for change in CHANGES
     ]

@@ -60,6 +60,14 @@ KUBERNETES: Final = (
 MEMORY: Final = Line("one member", "memory: 1,000 small puts per second, one member")
 CLUSTER_MEMORY: Final = Line("each of three members", "memory: 1,000 small puts per second, three members")
 SMALL_WRITES: Final = (MEMORY, CLUSTER_MEMORY)
+OLD_REVISIONS: Final = tuple(
+    Line(f"{keys} keys after {change}, s", f"old-revisions: listing of {keys} keys after {change}")
+    for keys in ("20,000", "200,000")
+    for change in ("a rewrite of all keys", "their deletion", "2,100 unrelated writes")
+)
+JSON_TXNS: Final = tuple(
+    Line(f"JSON txn of {puts}, µs", f"gateway: JSON txn of {puts}") for puts in ("1 put", "64 puts", "128 puts")
+)
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
@@ -97,6 +105,15 @@ RECOVERY_HEADLINES: Final = {
 
 CELLS: Final = frozenset(
     line.cell
-    for lines in (ONE_MEMBER, THREE_MEMBERS, MAINTENANCE, KUBERNETES, SMALL_WRITES, (PUT, FAILOVER, RESTART, STRESS))
+    for lines in (
+        ONE_MEMBER,
+        THREE_MEMBERS,
+        MAINTENANCE,
+        KUBERNETES,
+        SMALL_WRITES,
+        OLD_REVISIONS,
+        JSON_TXNS,
+        (PUT, FAILOVER, RESTART, STRESS),
+    )
     for line in lines
 )
