@@ -130,6 +130,10 @@ class CertificateUnreadable(Problem, ids=["certificate-files"]): ...
 class Compacted(Problem, ids=["compacted"]): ...
 
 
+class NoRoom(Problem, ids=["keys-need-space", "keys-exceed-quota"]):
+    """Old keys would fill the database."""
+
+
 class ObjectMissing(Problem, ids=["k8s-no-object"]): ...
 
 

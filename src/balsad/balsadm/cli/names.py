@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history import State, is_prefix
+from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 
-
-def shown(key: bytes) -> str:
-    text = key.decode(errors="backslashreplace")
-    return text if text.isprintable() else text.encode("unicode_escape").decode()
+shown = shown_key
 
 
 def name_of(context: Context) -> tuple[bytes, bool]:

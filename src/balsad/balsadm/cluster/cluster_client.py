@@ -12,7 +12,7 @@ from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.call_problem import problem_of_call
-from balsad.balsadm.cluster.connection import make_client, page_tls
+from balsad.balsadm.cluster.connection import Connection, make_client, page_tls
 from balsad.balsadm.cluster.member_records import Membership, listed_members
 from balsad.balsadm.cluster.members import (
     ALARMS,
@@ -111,6 +111,21 @@ class BlockingClient:
 def wait_text_id(what: str) -> str:
     """`wait.storage-version` for "storage version 3.6"."""
     return "wait." + what.rstrip("0123456789. ").replace(" ", "-")
+
+
+def _read_metrics(connection: Connection, member: MemberStatus) -> Metrics:
+    try:
+        return fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))[0]
+    except (OSError, HTTPException, ValueError):
+        return Metrics("")
+
+
+def read_quota_bytes(connection: Connection, member: MemberStatus) -> int | None:
+    """0 without a limit; None if the member does not expose it. Before 3.6, only its metrics do. It blocks."""
+    if member.status is not None and member.status.dbSizeQuota:
+        return max(0, member.status.dbSizeQuota)
+    quota = _read_metrics(connection, member).value("etcd_server_quota_backend_bytes")
+    return None if quota is None else max(0, int(quota))
 
 
 class ClusterClient(BlockingClient):
@@ -254,18 +269,10 @@ class ClusterClient(BlockingClient):
 
     def metrics(self, member: MemberStatus) -> Metrics:
         """Read a member's metrics at its `metrics-url`, or else at its client URL. Empty if that fails."""
-        connection = self.session.connection
-        try:
-            return fetch_metrics(connection.metrics_url(member.name, member.endpoint), page_tls(connection))[0]
-        except (OSError, HTTPException, ValueError):
-            return Metrics("")
+        return _read_metrics(self.session.connection, member)
 
     def quota_bytes(self, member: MemberStatus) -> int | None:
-        """0 without a limit; None if the member does not expose it. Before 3.6, only its metrics do."""
-        if member.status is not None and member.status.dbSizeQuota:
-            return max(0, member.status.dbSizeQuota)
-        quota = self.metrics(member).value("etcd_server_quota_backend_bytes")
-        return None if quota is None else max(0, int(quota))
+        return read_quota_bytes(self.session.connection, member)
 
     def alarms(self) -> list[tuple[int, str]]:
         """Member IDs and the names of their alarms."""

@@ -15,7 +15,8 @@ from balsad.ctl.command import Command
 
 
 def commands() -> list[Command]:
-    back = [point("to"), switch("prefix"), switch("without-lease"), number("max-txn-ops", 128)]
+    back = [point("to"), point("until"), switch("deleted-only"), switch("prefix")]
+    back += [switch("without-lease"), switch("restore-leases"), number("max-txn-ops", 128)]
     return [
         Subcommand(
             "get KEY",
@@ -78,6 +79,6 @@ def commands() -> list[Command]:
             *restore_point_flags(),
             *change_flags(),
             changes=True,
-            result={**POINT, "path": TEXT, "backup": str, **PUT_BACK},
+            result={**POINT, "path": TEXT, "backup": str, "written_since": [TEXT], **PUT_BACK},
         ),
     ]

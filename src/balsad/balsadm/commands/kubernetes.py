@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsad.balsadm.commands.declaration import Subcommand
 from balsad.balsadm.commands.flags import change_flags, point, restore_point_flags, switch, text
-from balsad.balsadm.commands.shapes import POINT, TEXT
+from balsad.balsadm.commands.shapes import POINT, TEXT, WRITTEN
 from balsad.ctl.command import Command
 
 
@@ -66,6 +66,7 @@ def _k8s() -> list[Command]:
             "kubernetes.k8s_undo:undo",
             point("at"),
             switch("without-lease"),
+            switch("restore-leases"),
             *restore_point_flags(),
             *change_flags(),
             changes=True,
@@ -76,6 +77,7 @@ def _k8s() -> list[Command]:
                 "missing": int,
                 "leased": int,
                 "owners_unchecked": int,
+                **WRITTEN,
                 "commands": [str],
                 "plan": [str],
                 "changed_meanwhile": [TEXT],

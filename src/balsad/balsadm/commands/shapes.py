@@ -216,7 +216,16 @@ KEY_VERSION: Final = {
     "value": Maybe(TEXT),
 }
 COUNTS: Final = {"missing": int, "changed": int, "added": int, "leased": int}
-PUT_BACK: Final = {**COUNTS, "plan": [str], "changed_meanwhile": [TEXT], "owners_unchecked": int, "commands": [str]}
+WRITTEN: Final = {"written": int, "unconfirmed": [TEXT], "undo": str}
+"""`unconfirmed` is present if the writes were cut off. Those keys may have been written too."""
+PUT_BACK: Final = {
+    **COUNTS,
+    **WRITTEN,
+    "plan": [str],
+    "changed_meanwhile": [TEXT],
+    "owners_unchecked": int,
+    "commands": [str],
+}
 DIFFERENCES: Final = {"added": int, "changed": int, "deleted": int, "keys": [{"key": TEXT, "state": str}]}
 DIFFS: Final = {"diffs": [{"member": str, "diff": str}]}
 REBUILT: Final = {

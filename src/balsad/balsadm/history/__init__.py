@@ -10,7 +10,8 @@
     segments.py       the versions of a key in the continuous backup
     changes.py        the differences between two states
     comparison.py     which of two copies has which keys; `key_sets.py` reads them, `key_groups.py` describes them
-    rollback.py       restores a prefix to an earlier state, guarded by revisions
+    rollback.py       the writes that undo differences; `key_writer.py` sends them, guarded by revisions
+    lease_rule.py     which keys with leases may go back in time
     usage.py          space by prefix; `descent.py` finds the prefix that is responsible
     copies.py         copies of keys that a command is about to delete
     objects.py        Kubernetes objects by key; `kinds.py` resolves the names of their kinds

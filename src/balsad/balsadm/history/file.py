@@ -42,6 +42,8 @@ class FileState:
         self.source = os.path.abspath(path)
         self.defect: Problem | None = None
         """Why the state may be read, but not written to a cluster."""
+        self.time_s: float | None = None
+        """When the cluster had this state, at the latest; None if that is not known."""
         self._path = db_path(path)
         with ExitStack() as files, reading(self._path):
             self._plain_path = files.enter_context(opened_snapshot(self._path))

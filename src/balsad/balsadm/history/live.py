@@ -34,6 +34,8 @@ class LiveState:
 
     def __init__(self, client: Client, revision: int) -> None:
         self.revision = revision
+        self.time_s: float | None = None
+        """When the cluster had this state; None if that is not known."""
         self._client = client
         self._ops = TXN_OPS
 

@@ -14,7 +14,7 @@ estimate of the shared history decides. A version that is neither seen to be sha
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from balsad.balsadm.history.comparison import Comparison, KeySet
 from balsad.balsadm.history.object_layout import ObjectLayout
@@ -42,6 +42,11 @@ class MergePlan:
     @property
     def changed(self) -> list[bytes]:
         return [key for key, guard in self.guards.items() if guard]
+
+    def without(self, keys: Container[bytes]) -> MergePlan:
+        """The plan that does not write these keys."""
+        guards = {key: guard for key, guard in self.guards.items() if key not in keys}
+        return replace(self, guards=guards, estimated=[key for key in self.estimated if key in guards])
 
 
 def plan_merge(

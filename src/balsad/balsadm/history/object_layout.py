@@ -12,6 +12,7 @@ CLAIMS: Final = "persistentvolumeclaims"
 VOLUMES: Final = "persistentvolumes"
 STATEFULSETS: Final = "statefulsets"
 NAMESPACES: Final = "namespaces"
+EVENTS: Final = "events"
 _DEFINITIONS: Final = "apiextensions.k8s.io/customresourcedefinitions"
 MAINTAINED: Final = frozenset(
     {
@@ -22,7 +23,7 @@ MAINTAINED: Final = frozenset(
         "endpointslices",
         "ipaddresses",
         "ranges",
-        "events",
+        EVENTS,
         "leases",
         "masterleases",
         "peerserverleases",

@@ -9,15 +9,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 
+from balsad.balsadm.history.key_writer import KeyWrite
+from balsad.balsadm.history.kinds import DEFINITIONS
 from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.object_layout import CLAIMS, NAMESPACES, STATEFULSETS, VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import Need, PlannedObject, find_stranded
 from balsad.balsadm.history.objects import ROOT, below, likely_directory
-from balsad.balsadm.history.rollback import KeyWrite
+from balsad.balsadm.history.owner_kinds import can_look_up_built_in, can_look_up_custom, is_built_in
 from balsad.balsadm.history.state import State
 from balsad.balsadm.k8s import find_stored
-from balsad.balsadm.k8s.fields import table
-from balsad.balsadm.k8s.links import Links, Owner, read_links
+from balsad.balsadm.k8s.links import Definition, Links, Owner, read_links
 from balsad.client import Client
 from balsad.errors import PermissionDeniedError
 
@@ -101,6 +102,7 @@ class ObjectPlanner:
         self._unchecked: set[bytes] = set()
         self._live: dict[bytes, tuple[int, Links | None] | None] = {}
         self._group_directories: dict[bytes, list[str]] = {}
+        self._definition_keys: dict[bytes, set[bytes]] = {}
 
     def add(self, steps: Iterable[KeyWrite]) -> None:
         """Keys that are no objects are ignored."""
@@ -168,7 +170,38 @@ class ObjectPlanner:
                 self._unchecked.add(key)
                 return []
             candidates += [replace(await self._locate(other, owner.uid), is_owner=True) for other in keys]
-        return [need for need in candidates if need.is_met] or candidates[:1]
+        if met := [need for need in candidates if need.is_met]:
+            return met
+        is_collected = all([await self._can_look_up(key, owner) for owner in owners])
+        return candidates[:1] if is_collected else []
+
+    async def _can_look_up(self, key: bytes, owner: Owner) -> bool:
+        """Whether the garbage collector can find out that this owner of an object is missing."""
+        from_namespace = bool(self._layout.place(key)[0])
+        if is_built_in(owner):
+            return can_look_up_built_in(owner, from_namespace=from_namespace)
+        definitions = await self._definitions_of(key, owner.group)
+        if not definitions:
+            # A newer Kubernetes may serve the group by itself. Without an API server, nothing shows what is served.
+            is_registered = await self._read(self._api_service(key, owner)) is not None
+            return is_registered or not await has_api_server(self._client, self._layout.root_of(key))
+        return can_look_up_custom(owner, definitions, from_namespace=from_namespace)
+
+    async def _definitions_of(self, key: bytes, group: str) -> list[Definition | None]:
+        """The definitions of a group, as they will be after the writes."""
+        prefix = self._layout.related_key(key, DEFINITIONS) + b"/"
+        if prefix not in self._definition_keys:
+            planned = (other for other in self._objects if other.startswith(prefix))
+            self._definition_keys[prefix] = {*await self._list(prefix), *planned} - self._deleted
+        definitions = []
+        for other in self._definition_keys[prefix]:
+            if self._layout.place(other)[1].partition(".")[2] == group:
+                links = self._links[other] if other in self._objects else await self._live_links(other)
+                definitions.append(links.definition if links else None)
+        return definitions
+
+    def _api_service(self, key: bytes, owner: Owner) -> bytes:
+        return self._layout.related_key(key, likely_directory("apiservice"), f"{owner.version}.{owner.group}")
 
     async def _locate(self, key: bytes, uid: str | None) -> Need:
         """Find where an object with this UID will come from. An unknown UID matches."""
@@ -189,12 +222,11 @@ class ObjectPlanner:
 
     async def _possible_keys(self, key: bytes, owner: Owner) -> list[bytes]:
         """Where the owner of an object may be, the likeliest first. Empty if another API server stores it."""
-        layout = self._layout
-        group, _, version = owner.api_version.rpartition("/")
-        if "." not in group or f"{owner.api_version} {owner.kind}" in table().kinds:
+        layout, group = self._layout, owner.group
+        if is_built_in(owner):
             directories = [likely_directory(owner.kind) or owner.kind.lower()]
         else:
-            api = await self._read(layout.related_key(key, likely_directory("apiservice"), f"{version}.{group}"))
+            api = await self._read(self._api_service(key, owner))
             if api and api[1] and api[1].is_aggregated_api:
                 return []
             # Only its definition knows the plural of a custom kind, and that may be deleted or encrypted.
@@ -260,10 +292,3 @@ class ObjectPlanner:
             kvs = (await self._client.kv.get(key, timeout=CALL_S)).kvs
             self._live[key] = (kvs[0].create_revision, read_links(kvs[0].value)) if kvs else None
         return self._live[key]
-
-
-async def plan_objects(client: Client, old: State, steps: Sequence[KeyWrite]) -> ObjectPlan:
-    """Plan the objects among the writes of a rollback."""
-    planner = ObjectPlanner(client, old, await find_layout(client, steps))
-    planner.add(steps)
-    return await planner.plan()

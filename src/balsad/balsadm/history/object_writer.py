@@ -11,28 +11,28 @@ references, and gets them a moment later:
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
+from enum import IntEnum, auto
 from typing import Final, TypeAlias
 
-from balsad.balsadm.history.kinds import DEFINITIONS
-from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.object_layout import CLAIMS, VOLUMES
-from balsad.balsadm.history.object_order import find_stranded, planned_owners, write_order
-from balsad.balsadm.history.object_plan import ObjectPlan, has_api_server
-from balsad.balsadm.history.objects import is_being_deleted
-from balsad.balsadm.history.rollback import (
+from balsad.balsadm.history.key_writer import (
     CONCURRENT_WRITES,
     TXN_BYTES,
-    TXN_OPS,
     WRITES_PER_S,
     KeyWrite,
-    try_transaction,
-    write_singly,
-    write_steps,
+    KeyWriter,
+    finish_all,
 )
+from balsad.balsadm.history.key_writer import Outcome as Outcome
+from balsad.balsadm.history.kinds import DEFINITIONS
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.object_layout import CLAIMS, EVENTS, VOLUMES
+from balsad.balsadm.history.object_order import PlannedObject, find_stranded, planned_owners, write_order
+from balsad.balsadm.history.object_plan import ObjectPlan, has_api_server
+from balsad.balsadm.history.objects import is_being_deleted
 from balsad.balsadm.k8s.finalizers import without_owners
 from balsad.balsadm.k8s.links import read_links
-from balsad.client import Client, compare
+from balsad.client import compare
 from balsad.client.loops import sleep
 from balsad.client.messages import KeyValue
 
@@ -46,74 +46,62 @@ Loader: TypeAlias = Callable[[Sequence[bytes]], Awaitable[Sequence[KeyWrite]]]
 """Returns the writes of some keys, without those that must no longer be written."""
 
 
-@dataclass(slots=True)
-class Outcome:
-    written: set[bytes] = field(default_factory=set)
-    changed: list[bytes] = field(default_factory=list)
-    """The keys that were skipped, because clients have changed them since the plan."""
-    stranded: dict[bytes, bytes] = field(default_factory=dict)
-    """The objects that were skipped because of another one, each with that one."""
-    replaced: list[bytes] = field(default_factory=list)
-    """The objects that were skipped, but that controllers create by themselves."""
-    vanished: list[bytes] = field(default_factory=list)
-    """The objects that were written, and are deleted or terminating now."""
+class _Turn(IntEnum):
+    """When an object is written, if its family does not fit into one transaction."""
 
-    def record(self, steps: Sequence[KeyWrite], changed: Sequence[bytes]) -> None:
-        self.written |= {step.key for step in steps}.difference(changed)
-        self.changed += changed
+    CLAIMS = auto()
+    """A StatefulSet that came first would get new, empty ones."""
+    OTHERS = auto()
+    ENCRYPTED_CLAIMS = auto()
+    """They cannot be detached, so their owners must exist."""
+    VOLUMES = auto()
+    """One that came before its claim would be reclaimed."""
 
-
-async def write_rollback(
-    client: Client, steps: Sequence[KeyWrite], plan: ObjectPlan, txn_ops: int = TXN_OPS
-) -> Outcome:
-    """Write plain keys in batches, and objects by their plan."""
-    outcome = Outcome()
-    plain = [step for step in steps if plan.layout.directory(step.key) is None]
-    objects = {step.key: step for step in steps if plan.layout.directory(step.key) is not None}
-    deletions = [step for step in objects.values() if step.is_deletion and not plan.leaves_out(step.key)]
-
-    async def load(keys: Sequence[bytes]) -> list[KeyWrite]:
-        return [objects[key] for key in keys]
-
-    outcome.record(plain, await write_steps(client, plain, txn_ops))
-    writer = ObjectWriter(client, plan, outcome)
-    await writer.write(load)
-    outcome.record(deletions, await write_singly(client, deletions))
-    await writer.verify()
-    return outcome
+    @classmethod
+    def of(cls, obj: PlannedObject) -> _Turn:
+        if obj.directory == VOLUMES:
+            return cls.VOLUMES
+        if obj.directory == CLAIMS:
+            return cls.CLAIMS if obj.is_readable else cls.ENCRYPTED_CLAIMS
+        return cls.OTHERS
 
 
 class ObjectWriter:
-    """Records its work in `outcome`, so that the caller has it after a failure too."""
+    """Records its work in the outcome of `writer`."""
 
-    def __init__(self, client: Client, plan: ObjectPlan, outcome: Outcome) -> None:
-        self._client = client
+    def __init__(self, writer: KeyWriter, plan: ObjectPlan) -> None:
+        self._writer = writer
+        self._client = writer.client
         self._layout = plan.layout
         self._objects = plan.objects
-        self._outcome = outcome
+        self._outcome = writer.outcome
         self._skipped: set[bytes] = set()
         self._terminating: set[bytes] = set()
         self._detached: list[KeyWrite] = []
 
     async def write(self, load: Loader) -> None:
-        loop, rounds = self._client.loop, write_order(self._objects)
+        rounds = write_order(self._objects)
         needed = {need.key for obj in self._objects.values() for need in obj.needs if need.is_owner}
         for families in rounds:
             for page in self._pages(families):
-                keys = sorted(key for family in page for key in family)
-                due = loop.time() + len(keys) / WRITES_PER_S
-                steps = {step.key: step for step in await load(keys)}
-                self._terminating.update(key for key, step in steps.items() if is_being_deleted(step.value))
-                self._skip([key for key in keys if key not in steps])
-                writes = ([steps[key] for key in family if key in steps] for family in page)
-                for task in [loop.create_task(self._write_family(family)) for family in writes]:
-                    await task
-                await sleep(loop, max(0.0, due - loop.time()))
+                if not self._writer.is_stopping:
+                    await self._write_page(page, load)
             must_be_seen = any(self._must_be_seen(key, needed) for family in families for key in family)
             if self._detached or (must_be_seen and families is not rounds[-1]):
                 await self._wait_for_controllers(_NOTICE_S)
             while self._detached:
                 await self._attach(self._detached.pop())
+            self._writer.raise_if_stopping()  # only now, so that no object stays detached
+
+    async def _write_page(self, families: Sequence[list[bytes]], load: Loader) -> None:
+        loop, keys = self._client.loop, sorted(key for family in families for key in family)
+        due = loop.time() + len(keys) / WRITES_PER_S
+        steps = {step.key: step for step in await load(keys)}
+        self._terminating.update(key for key, step in steps.items() if is_being_deleted(step.value))
+        self._skip([key for key in keys if key not in steps])
+        writes = ([steps[key] for key in family if key in steps] for family in families)
+        await finish_all(self._client, map(self._write_family, writes))
+        await sleep(loop, max(0.0, due - loop.time()))
 
     async def verify(self) -> None:
         """Read the objects again, except those that controllers replace or that were already terminating."""
@@ -148,26 +136,27 @@ class ObjectWriter:
         return len(family) > 1 and any(self._objects[owner].has_owner for owner in planned_owners(self._objects, key))
 
     async def _write_one_by_one(self, steps: Sequence[KeyWrite]) -> None:
-        def position(step: KeyWrite) -> tuple[bool, bool, bool, int]:
-            obj = self._objects[step.key]
-            is_claim, depth = obj.directory == CLAIMS, len(planned_owners(self._objects, step.key))
-            return obj.directory == VOLUMES, is_claim and not obj.is_readable, not is_claim, -depth
-
-        for step in sorted(steps, key=position):
+        """Write a family that is too large for one transaction. An object that precedes its owners is detached."""
+        for step in self._in_single_order(steps):
             if step.key in self._skipped:
                 continue
-            if not await self._commit(
-                [step], detached={step.key} if planned_owners(self._objects, step.key) else set()
-            ):
+            has_planned_owner = bool(planned_owners(self._objects, step.key))
+            is_written = await self._commit([step], detached={step.key} if has_planned_owner else set())
+            if not is_written:
                 self._skip([step.key])
-                self._without_stranded(steps)
+                self._strand_dependents(steps)
+
+    def _in_single_order(self, steps: Sequence[KeyWrite]) -> list[KeyWrite]:
+        """Sort by turn. Within one, dependents precede their owners, whose controllers would create them again."""
+        owner_counts = {step.key: len(planned_owners(self._objects, step.key)) for step in steps}
+        dependents_first = sorted(steps, key=lambda step: owner_counts[step.key], reverse=True)
+        return sorted(dependents_first, key=lambda step: _Turn.of(self._objects[step.key]))
 
     async def _commit(self, steps: Sequence[KeyWrite], *, detached: set[bytes]) -> bool:
         writes = [step.with_value(without_owners(step.value)) if step.key in detached else step for step in steps]
         guards = [compare(key, "create_revision", "=", revision) for key, revision in self._live_needs(steps).items()]
-        if not await try_transaction(self._client, writes, guards):
+        if not await self._writer.try_transaction(writes, guards):
             return False
-        self._outcome.record(steps, ())
         self._detached += [step for step in steps if step.key in detached]
         return True
 
@@ -188,9 +177,13 @@ class ObjectWriter:
                 self._strand({step.key: min(lacking)})
         return any(step.key in self._skipped for step in steps)
 
-    def _without_stranded(self, steps: Sequence[KeyWrite]) -> list[KeyWrite]:
+    def _strand_dependents(self, steps: Sequence[KeyWrite]) -> None:
+        """Skip the unwritten objects that need a skipped one."""
         unwritten = (self._objects[step.key] for step in steps if step.key not in self._outcome.written)
         self._strand(find_stranded(unwritten, self._skipped))
+
+    def _without_stranded(self, steps: Sequence[KeyWrite]) -> list[KeyWrite]:
+        self._strand_dependents(steps)
         return [step for step in steps if step.key not in self._skipped]
 
     def _skip(self, keys: Sequence[bytes]) -> None:
@@ -206,6 +199,8 @@ class ObjectWriter:
     def _is_replaceable(self, key: bytes) -> bool:
         """Whether a controller creates it as soon as its owner is back, and so may have been faster."""
         obj = self._objects[key]
+        if obj.directory == EVENTS:  # they are only reports, which controllers keep counting up
+            return True
         has_controller = obj.has_owner or obj.directory == "services/endpoints"
         return obj.is_missing and has_controller and self._layout.is_maintained(key)
 
@@ -218,7 +213,7 @@ class ObjectWriter:
                 return  # `verify` reports it
             if not all(key in kvs and key not in self._skipped for key in owners):
                 return  # it is safer without an owner
-            if not await write_steps(self._client, [replace(step, guard=kvs[step.key].mod_revision)]):
+            if not await self._writer.write([replace(step, guard=kvs[step.key].mod_revision)]):
                 return
         self._outcome.changed.append(step.key)
 

@@ -54,6 +54,8 @@ from balsad.balsadm.history.sources import (
     BackupSource,
     Sources,
     advising,
+    age_of_path,
+    age_of_point,
     from_backups,
     names_source,
     report_log_beside,
@@ -119,6 +121,11 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
             readable_key = about or b"\0"
     is_resolved = False
 
+    def live_state(revision: int) -> State:
+        state = session.call(LiveState.at(session.client, about, revision))
+        state.time_s = at.timestamp()
+        return state
+
     def read(source: BackupSource, own: Request) -> State:
         nonlocal is_resolved
         source.readable_key = readable_key
@@ -127,7 +134,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         if readable_key and point.stored is source.history.current and source.is_continued():
             with suppress(Compacted):
                 record_delivery(sources.output, source.history, point)
-                return session.call(LiveState.at(session.client, about, point.revision))  # This needs no download.
+                return live_state(point.revision)  # This needs no download.
         return _stored_state(files, source, own)
 
     try:
@@ -138,7 +145,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
             raise
         sources.output.add_note("past.moment", time=_local(at), revision=revision)
         sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
-        return session.call(LiveState.at(session.client, about, revision))
+        return live_state(revision)
 
 
 def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
@@ -188,7 +195,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
     path, revision = _split(when.removeprefix(FILE))
     if not path:
         raise Problem("when", code=USAGE, text=when)
-    defect = None
+    defect, given_path = None, path
     if not os.path.isdir(path):
         check_hash(path, path)
         report_log_beside(sources, path)
@@ -205,7 +212,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
                 if isinstance(problem, DoesNotRestore):
                     path = files.enter_context(readable_part(path))
     state = files.enter_context(closing(FileState(path, revision)))
-    state.defect = defect
+    state.defect, state.time_s = defect, time.time() - age_of_path(given_path)
     return state
 
 
@@ -228,7 +235,9 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     source.sources.output.result["backup"] = name
     record_delivery(source.sources.output, source.history, point)
     report_choice(source.sources.output, source.history, request, point)
-    return files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
+    state = files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
+    state.time_s = time.time() - age_of_point(point, request)
+    return state
 
 
 def _continued_targets(sources: Sources, *, needs_segments: bool) -> Targets | None:

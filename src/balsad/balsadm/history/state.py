@@ -53,6 +53,12 @@ def is_prefix(name: bytes) -> bool:
     return not name or name.endswith(b"/")
 
 
+def shown_key(key: bytes) -> str:
+    """A key as printable text."""
+    text = key.decode(errors="backslashreplace")
+    return text if text.isprintable() else text.encode("unicode_escape").decode()
+
+
 def common_start(keys: Sequence[bytes]) -> bytes:
     """The longest prefix that all of these keys have."""
     first, last = min(keys), max(keys)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.stored import read_stored
 from balsad.balsadm.k8s.values import decode, decode_metadata
 
-_WITH_LINKS_IN_SPEC: Final = ("StatefulSet", "PersistentVolume", "PersistentVolumeClaim", "APIService")
+_DEFINITION: Final = "CustomResourceDefinition"
+_WITH_LINKS_IN_SPEC: Final = ("StatefulSet", "PersistentVolume", "PersistentVolumeClaim", "APIService", _DEFINITION)
 
 
 class Owner(NamedTuple):
@@ -17,6 +18,22 @@ class Owner(NamedTuple):
     kind: str
     name: str
     uid: str
+
+    @property
+    def group(self) -> str:
+        return self.api_version.rpartition("/")[0]
+
+    @property
+    def version(self) -> str:
+        return self.api_version.rpartition("/")[2]
+
+
+class Definition(NamedTuple):
+    """What a CustomResourceDefinition makes the API server serve."""
+
+    kind: str
+    served_versions: tuple[str, ...]
+    is_namespaced: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,13 +52,15 @@ class Links:
     """Whether a volume outlives its claim."""
     is_aggregated_api: bool
     """Whether an APIService leads to another API server."""
+    definition: Definition | None = None
 
 
 def read_links(value: bytes) -> Links | None:
     """None for a value that is encrypted, malformed or no object."""
     try:
         metadata = decode_metadata(value)
-        spec = decode(value).get("spec", {}) if read_stored(value).kind in _WITH_LINKS_IN_SPEC else {}
+        kind = read_stored(value).kind
+        spec = decode(value).get("spec", {}) if kind in _WITH_LINKS_IN_SPEC else {}
         claim = spec.get("claimRef") or {}
         return Links(
             uid=metadata.get("uid"),
@@ -56,6 +75,15 @@ def read_links(value: bytes) -> Links | None:
             claim_uid=claim.get("uid"),
             is_retained=spec.get("persistentVolumeReclaimPolicy") == "Retain",
             is_aggregated_api=bool(spec.get("service")),
+            definition=_read_definition(spec) if kind == _DEFINITION else None,
         )
     except (UnreadableValueError, KeyError, TypeError, AttributeError):
         return None
+
+
+def _read_definition(spec: dict[str, Any]) -> Definition | None:
+    """None if it is incomplete."""
+    if not (kind := spec.get("names", {}).get("kind")) or not spec.get("versions"):
+        return None
+    served = tuple(version["name"] for version in spec["versions"] if version.get("served"))
+    return Definition(kind, served, is_namespaced=spec.get("scope") == "Namespaced")

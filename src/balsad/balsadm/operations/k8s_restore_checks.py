@@ -1,4 +1,4 @@
-"""What Kubernetes will do with the objects that `k8s undo` or a merge is about to restore.
+"""What Kubernetes will do with the objects that old_keys.py is about to restore.
 
     an object that was terminating                 is deleted again
     a claim whose volume is gone or has another    becomes Lost
@@ -8,45 +8,55 @@ etcd has only the objects. The files on a volume never come back with them.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable
 from typing import Any
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history import State
+from balsad.balsadm.history.key_writer import KeyWrite
+from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.history.object_layout import CLAIMS, VOLUMES, ObjectLayout
+from balsad.balsadm.history.object_plan import ObjectPlan
 from balsad.balsadm.history.objects import is_being_deleted
-from balsad.balsadm.history.rollback import CALL_S
 from balsad.balsadm.k8s import UnreadableValueError, decode
-from balsad.balsadm.operations.k8s_objects import load_pages
 from balsad.client import Client
 from balsad.errors import PermissionDeniedError
 
 
-def check_restored(session: ClusterSession, old: State, layout: ObjectLayout, keys: Sequence[bytes]) -> list[Finding]:
-    """The findings about writing these keys of `old` to the cluster. Raises Problem."""
-    objects = [key for key in keys if layout.directory(key) is not None]
-    storage: dict[bytes, bytes] = {}
-    terminating_count = 0
-    for page in load_pages(session, old, objects):
-        for kv in page:
-            if is_being_deleted(kv.value):
-                terminating_count += 1
-            elif layout.directory(kv.key) in (CLAIMS, VOLUMES):
-                storage[kv.key] = kv.value
-    findings = session.call(_Bindings(session.client, layout, storage).check())
-    if storage:
-        findings.append(Finding(id="volume-contents", severity="info", remedy=""))
-    if terminating_count:
-        findings.append(Finding(id="goes-again", severity="info", remedy="", facts={"count": terminating_count}))
-    return findings
+class RestoreChecks:
+    """Takes the writes of a plan page by page, and keeps only the values of claims and volumes."""
+
+    def __init__(self, client: Client, layout: ObjectLayout) -> None:
+        self._client = client
+        self._layout = layout
+        self._terminating: list[bytes] = []
+        self._storage: dict[bytes, bytes | None] = {}
+        """None for an object that is deleted."""
+
+    def add(self, steps: Iterable[KeyWrite]) -> None:
+        for step in steps:
+            if (directory := self._layout.directory(step.key)) is None:
+                continue
+            if not step.is_deletion and is_being_deleted(step.value):
+                self._terminating.append(step.key)
+            elif directory in (CLAIMS, VOLUMES):
+                self._storage[step.key] = None if step.is_deletion else step.value
+
+    async def findings(self, plan: ObjectPlan, *, of_terminating: bool) -> list[Finding]:
+        """The findings about the objects that `plan` does not leave out. Raises RequestError."""
+        storage = {key: value for key, value in self._storage.items() if not plan.leaves_out(key)}
+        findings = await _Bindings(self._client, self._layout, storage).check()
+        if any(storage.values()):
+            findings.append(Finding(id="volume-contents", severity="info", remedy=""))
+        if of_terminating and (count := sum(not plan.leaves_out(key) for key in self._terminating)):
+            findings.append(Finding(id="goes-again", severity="info", remedy="", facts={"count": count}))
+        return findings
 
 
 class _Bindings:
     """Compares each restored claim with its volume, as that will be after the restore."""
 
-    def __init__(self, client: Client, layout: ObjectLayout, restored: dict[bytes, bytes]) -> None:
+    def __init__(self, client: Client, layout: ObjectLayout, restored: dict[bytes, bytes | None]) -> None:
         self._client = client
         self._layout = layout
         self._restored = restored
@@ -54,6 +64,8 @@ class _Bindings:
     async def check(self) -> list[Finding]:
         findings, unchecked_count = [], 0
         for key, value in self._restored.items():
+            if value is None:
+                continue
             try:
                 restored = decode(value)
                 if self._layout.directory(key) == CLAIMS and (finding := await self._check_claim(key, restored)):
@@ -85,6 +97,7 @@ class _Bindings:
     async def _read(self, key: bytes) -> dict[str, Any] | None:
         """The object after the restore; None if there will be none."""
         if key in self._restored:
-            return decode(self._restored[key])
+            value = self._restored[key]
+            return None if value is None else decode(value)
         response = await self._client.kv.get(key, timeout=CALL_S)
         return decode(response.kvs[0].value) if response.kvs else None

@@ -1,82 +1,57 @@
-"""Plans and writes of `k8s undo`: which of the old objects are written again."""
+"""The objects that `k8s undo` chooses. old_keys.py checks and writes them."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 
-from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history import FileState, LiveState, State, differences
-from balsad.balsadm.history.object_layout import STATEFULSETS, ObjectLayout
-from balsad.balsadm.history.object_plan import ClaimIndex, ObjectPlanner
-from balsad.balsadm.history.object_writer import ObjectWriter, Outcome
-from balsad.balsadm.history.rollback import KeyWrite, Plan, live_leases, plan_rollback, write_singly
+from balsad.balsadm.history import Difference, FileState, LiveState, State, differences
+from balsad.balsadm.history.changes import PART_KEYS
+from balsad.balsadm.history.object_layout import EVENTS, STATEFULSETS, ObjectLayout
+from balsad.balsadm.history.object_plan import ClaimIndex
 from balsad.balsadm.history.state import common_start
 from balsad.balsadm.k8s import UnreadableValueError
 from balsad.balsadm.k8s.links import read_links
-from balsad.balsadm.operations.k8s_objects import load_pages, read_metadata, without_foreign_finalizers
+from balsad.balsadm.operations.k8s_objects import read_metadata, without_foreign_finalizers
+from balsad.balsadm.operations.old_keys import PagedSelection
 from balsad.client import Client
-from balsad.client.messages import KeyValue, PutRequest
+from balsad.client.messages import KeyValue
 
 
-class Undo:
-    """Restores missing objects, and leaves those that were changed or recreated.
+class Undo(PagedSelection):
+    """The objects that are missing or only terminating, but not those that were changed or recreated."""
 
-    Creating it makes the plan. All methods raise Problem.
-    """
-
-    def __init__(
-        self, session: ClusterSession, old: State, keys: Sequence[bytes], layout: ObjectLayout, *, without_lease: bool
-    ) -> None:
-        self._session = session
-        self._old = old
-        self._without_lease = without_lease
-        self._leases = session.call(live_leases(session.client))
+    def __init__(self, client: Client, old: State, keys: Sequence[bytes], layout: ObjectLayout) -> None:
+        super().__init__(old, b"", layout)
         self.existing: list[bytes] = []
-        self.leased: list[bytes] = []
-        planner, sizes, missing = ObjectPlanner(session.client, old, layout), {}, set[bytes]()
-        self._index(keys)
-        for page in load_pages(session, old, sorted(keys)):
-            plan, steps = session.call(self._plan_page([kv.key for kv in page]))
-            planner.add(steps)
-            sizes.update({step.key: step.size for step in steps})
-            missing.update(step.key for step in plan.missing)
-            self.existing += [step.key for step in plan.changed if step.key not in sizes]
-            self.leased += plan.leased
-        self.objects = session.call(planner.plan())
-        self._index(keys)
-        self.sizes = {key: size for key, size in sizes.items() if not self.objects.leaves_out(key)}
-        """Of each key that is written."""
-        self.missing = [key for key in self.sizes if key in missing]
-        self.changed = [key for key in self.sizes if key not in missing]
+        """The objects that stay as they are. Events are not among them: controllers keep counting those up."""
+        self._client = client
+        self._keys = sorted(keys)
 
-    def write(self) -> Outcome:
-        session, outcome = self._session, Outcome()
-        # A copy that does not record its root may have been saved with another one.
-        elsewhere = [key for key in self.sizes if key not in self.objects.objects]
-        for page in load_pages(session, self._old, elsewhere):
-            steps = session.call(self._load([kv.key for kv in page]))
-            outcome.changed += {kv.key for kv in page}.difference(step.key for step in steps)
-            outcome.record(steps, session.call(write_singly(session.client, steps)))
-        writer = ObjectWriter(session.client, self.objects, outcome)
-        session.call(writer.write(self._load))
-        session.call(writer.verify())
-        return outcome
+    async def differences(self) -> AsyncIterator[Difference]:
+        await self._index()
+        for start in range(0, len(self._keys), PART_KEYS):
+            async for change in await self._compare(self._keys[start : start + PART_KEYS]):
+                if _is_deletion(change):
+                    yield change
+                elif change.old is not None and self.layout.directory(change.key) != EVENTS:
+                    self.existing.append(change.key)
 
-    def _index(self, keys: Sequence[bytes]) -> None:
+    async def read_again(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
+        """It compares again, because Kubernetes keeps rewriting the status of a terminating namespace."""
+        async for change in await self._compare(keys):
+            if _is_deletion(change):
+                yield change
+
+    async def before_writing(self) -> None:
+        await self._index()
+
+    async def _compare(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
+        return differences(self.old, await LiveState.at(self._client, keys[0]), keys)
+
+    async def _index(self) -> None:
         """Let one pass over a file serve all pages."""
-        if isinstance(self._old, FileState):
-            self._session.call(self._old.keys(common_start(keys)))
-
-    async def _load(self, keys: Sequence[bytes]) -> list[KeyWrite]:
-        """It plans again, because Kubernetes keeps rewriting the status of a terminating namespace."""
-        return (await self._plan_page(keys))[1]
-
-    async def _plan_page(self, keys: Sequence[bytes]) -> tuple[Plan, list[KeyWrite]]:
-        """How some old objects differ from the cluster, and the writes that may restore them."""
-        now = await LiveState.at(self._session.client, keys[0])
-        changes = differences(self._old, now, keys)
-        plan = await plan_rollback(changes, without_lease=self._without_lease, leases=self._leases)
-        return plan, [*plan.missing, *await _only_terminating(now, plan.changed)]
+        if isinstance(self.old, FileState):
+            await self.old.keys(common_start(self._keys))
 
 
 async def missing_claims(client: Client, old: State, layout: ObjectLayout, key: bytes) -> list[bytes]:
@@ -89,25 +64,17 @@ async def missing_claims(client: Client, old: State, layout: ObjectLayout, key: 
     return [] if key in present else [claim for claim in claims if claim not in present]
 
 
-async def _only_terminating(now: LiveState, changed: Sequence[KeyWrite]) -> list[KeyWrite]:
-    """The changed objects that only lost their finalizers, or are being deleted and were not then."""
-    kvs = await now.load([step.key for step in changed])
-    steps = []
-    for step in changed:
-        old, new = restored_object(step), kvs[step.key]
-        is_terminating = "deletionTimestamp" in read_metadata(new) and "deletionTimestamp" not in read_metadata(old)
-        if is_terminating or _is_freed(old.value, new.value):
-            steps.append(step)
-    return steps
+def _is_deletion(change: Difference) -> bool:
+    """Whether an object is gone, is being deleted and was not then, or has only lost its finalizers."""
+    old, new = change.old, change.new
+    if old is None or new is None:
+        return old is not None
+    is_terminating = "deletionTimestamp" in read_metadata(new) and "deletionTimestamp" not in read_metadata(old)
+    return is_terminating or _is_freed(old, new)
 
 
-def _is_freed(old: bytes, new: bytes) -> bool:
+def _is_freed(old: KeyValue, new: KeyValue) -> bool:
     try:
-        return new == without_foreign_finalizers(old)
+        return new.value == without_foreign_finalizers(old.value)
     except UnreadableValueError:
         return False
-
-
-def restored_object(step: KeyWrite) -> KeyValue:
-    assert isinstance(step.request, PutRequest), "undo deletes nothing"
-    return KeyValue(key=step.key, value=step.request.value)

@@ -8,7 +8,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.history import LiveState
-from balsad.balsadm.history.rollback import KeyWrite, Plan
+from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.k8s import How, find_stored
 from balsad.balsadm.ui.layout import key_head, notice
 from balsad.balsadm.ui.markup import Markup, hidden, join, plain, tag
@@ -50,8 +50,7 @@ async def page(visit: Visit) -> Page:
     typed = places.raw("value").replace(b"\r\n", b"\n")
     # Only the value that was read may be replaced: a change since then is a conflict.
     step = KeyWrite(key, places.number("revision"), put_request(key, typed, lease=kv.lease))
-    plan = Plan(puts=[] if typed == kv.value else [step])
-    shown = Shown(plan, key, is_prefix=False, revision=now.revision, present={key: kv.value})
+    shown = Shown(None if typed == kv.value else step, key, is_prefix=False, present={key: kv.value})
     return await asyncio.to_thread(show, visit, shown)
 
 

@@ -7,18 +7,21 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Compacted, Problem
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history.object_plan import ObjectPlan
-from balsad.balsadm.history.rollback import Plan
+from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
 from balsad.balsadm.ui.listing import Listings, ReadRate, present
 from balsad.balsadm.ui.visit import DataSource, Opened
 from balsad.client import Client
 from balsad.errors import AuthFailedError, PermissionDeniedError
+
+if TYPE_CHECKING:
+    from balsad.balsadm.operations.old_keys import OldKeys
 
 OUTSIDE: Final = ReadRate(100_000)
 """8 MB at a time, and half a second to read them."""
@@ -30,21 +33,19 @@ LOGIN_CHECK_S: Final = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Shown:
-    """A plan for a key, or for all below a prefix; `revision` is the revision that it was computed at.
+    """A plan for a key, or for all below a prefix: old keys, or a value that was typed; None if that is unchanged.
 
     `to` is the revision whose values are put back, 0 where a value was typed. `present` has the values that would be
     replaced, up to a size limit: for the differences.
     """
 
-    plan: Plan
+    plan: OldKeys | KeyWrite | None
     name: bytes
     is_prefix: bool
-    revision: int
     to: int = 0
     notes: Sequence[Note] = ()
+    findings: Sequence[Finding] = ()
     present: Mapping[bytes, bytes] = field(default_factory=dict)
-    objects: ObjectPlan | None = None
-    """None where a value was typed."""
 
 
 class Plans:
@@ -81,6 +82,8 @@ class Visitor:
         self.plans = Plans()
         self.check_write_target: Callable[[], None] | None = None
         """Blocks, and raises Problem unless the client leads to one cluster. None in a member, which asks itself."""
+        self.read_quota: Callable[[MemberStatus], int | None] = _reported_quota
+        """Blocks, and returns a member's quota: 0 without a limit, None if it is unknown."""
         self.seen: tuple[MemberStatus, ...] = ()
         """The members as last seen, and the local time of that observation."""
         self.seen_at = ""
@@ -121,6 +124,11 @@ class Visitor:
     def leave(self) -> None:
         self.listings.clear()
         self.feeds.clear()
+
+
+def _reported_quota(member: MemberStatus) -> int | None:
+    """The quota in a member's status, which has it since etcd 3.6."""
+    return max(0, member.status.dbSizeQuota) if member.status and member.status.dbSizeQuota else None
 
 
 def typed_time(text: str) -> str:

@@ -2,11 +2,17 @@
 
 import json
 import shlex
+import signal
+from itertools import count
 
 import pytest
 
+from balsad.balsadm.history import key_writer, object_writer
 from balsad.balsadm.history.object_writer import ObjectWriter
 from balsad.balsadm.invocation.context import Context
+from balsad.client.kv import KV
+from balsad.client.loops import sleep
+from balsad.errors import NoSpaceError, TimeoutDueToLeaderFailError
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.forks import forked, save_snapshot
@@ -239,3 +245,189 @@ def test_a_merge_names_deleted_keys_and_the_command_that_restores_them(site):
 
     assert (result["merged"], result["merge"]["absent"]) == (0, ["/orders/1", "/orders/2"])
     assert (site.run(*result["commands"])["code"], site.values()) == (0, before)
+
+
+# ---- owners that Kubernetes cannot look up, and events
+
+KUBE_SYSTEM = "/registry/namespaces/kube-system"
+DEFINITION = "/registry/apiextensions.k8s.io/customresourcedefinitions/redis.example.com"
+
+
+def definition(scope="Namespaced", is_served=True):
+    versions = [{"name": "v1", "served": is_served}]
+    return stored("CustomResourceDefinition", names={"kind": "Redis"}, scope=scope, versions=versions)
+
+
+@pytest.mark.parametrize(
+    ("key", "owner", "defined", "is_restored"),
+    [
+        ("/registry/clusterroles/db", "StatefulSet", None, True),
+        ("/registry/clusterroles/db", "Redis", definition(), True),
+        ("/registry/clusterroles/db", "Redis", definition("Cluster"), False),
+        (SECRET, "Redis", None, True),
+        (SECRET, "Redis", definition(is_served=False), True),
+        (SECRET, "Redis", definition(), False),
+        (SECRET, "Redis", ENCRYPTED, False),
+        (SECRET, "StatefulSet", None, False),
+    ],
+)
+def test_an_object_needs_only_an_owner_that_kubernetes_can_look_up(site, monkeypatch, key, owner, defined, is_restored):
+    monkeypatch.setattr(object_writer, "sleep", lambda loop, _: sleep(loop, 0))  # no controller runs
+    site.member.put(KUBE_SYSTEM, stored("Namespace"))
+    if defined:
+        site.member.put(DEFINITION, defined)
+    revision = site.member.put(key, stored("Secret", owner))
+    site.delete(key)
+
+    output = site.run(f"rollback {key} --to {revision}")
+
+    assert (output["code"], key in site.values()) == (0 if is_restored else 4, is_restored)
+
+
+def test_a_changed_event_does_not_make_the_undo_of_a_namespace_partial(site):
+    namespace, event = "/registry/namespaces/shop", "/registry/events/shop/db.1"
+    site.member.put(namespace, stored("Namespace"))
+    site.member.put(event, stored("Event", count=1))
+    revision = site.member.put(SECRET, stored("Secret"))
+    site.member.put(namespace, stored("Namespace").replace('"uid"', '"deletionTimestamp": "now", "uid"'))
+    site.member.put(event, stored("Event", count=2))
+    site.delete(SECRET)
+
+    output = site.run(f"k8s undo namespace shop --at {revision}")
+
+    assert (output["code"], site.values()) == (0, site.values(revision) | {event: stored("Event", count=2)})
+
+
+# ---- leases
+
+
+@pytest.mark.parametrize("command", ["rollback /app/ --to {revision}", "restore {copy} --prefix /app/"])
+def test_no_lock_is_handed_back_unless_that_is_asked_for(site, command):
+    def hold(key, value, ttl_s=None, lease=None):
+        lease = lease or site.member.call(lambda client: client.lease.grant(ttl_s)).ID
+        site.member.call(lambda client: client.kv.put(key, value, lease=lease))
+        return lease
+
+    ttls = {"/app/same": 60, "/app/moved": 3600, "/app/released": 60, "/app/cache": 3600}
+    leases = {key: hold(key, "old", ttl_s) for key, ttl_s in ttls.items()}
+    command = command.format(revision=site.read().header.revision, copy=site.copy)
+    save_snapshot(site.member.endpoint, site.copy)
+    hold("/app/same", "new", lease=leases["/app/same"])
+    hold("/app/moved", "new", 3600)
+    site.delete("/app/released")
+    site.delete("/app/cache")
+
+    output = site.run(command)
+
+    assert (output["code"], output["result"]["leased"]) == (0, 2)
+    assert [finding["id"] for finding in output["findings"]] == ["leases-held", "leases-run-out"]
+    assert site.values() == {"/app/same": "old", "/app/moved": "new", "/app/cache": "old"}
+    assert site.run(f"{command} --restore-leases")["code"] == 0
+    assert {kv.key.decode(): kv.lease for kv in site.read().kvs} == leases
+
+
+# ---- the advice of `history`, and the undo
+
+
+def test_the_advice_for_a_deletion_and_its_undo_change_no_other_key(site):
+    for key in ("/app/config/a", "/app/config/b", "/app/config/c", "/app/config/d", "/app/open", "/app/done"):
+        site.member.put(key, "old")
+    site.member.call(lambda client: client.kv.delete("/app/config/", prefix=True))
+    for key in ("/app/config/c", "/app/config/d", "/app/open", "/app/order"):
+        site.member.put(key, "new")
+    site.delete("/app/config/d")
+    site.delete("/app/done")
+    before = site.values()
+
+    advice = balsadm("history", "/app/", "--endpoints", site.member.endpoint).out.partition("balsadm ")[2]
+    result = site.run(advice)["result"]
+
+    assert site.values() == before | {"/app/config/a": "old", "/app/config/b": "old"}
+    assert result["written_since"] == ["/app/config/c", "/app/config/d"]
+    later = {"/app/config/b": "later", "/app/later": "later"}
+    for key, value in later.items():
+        site.member.put(key, value)
+    assert (site.run(result["undo"])["code"], site.values()) == (0, before | later)
+
+
+def test_until_must_be_the_later_point(site):
+    revision = site.member.put("/app/a", "1")
+
+    assert site.run(f"rollback /app/ --to {revision} --until {revision - 1}")["code"] == 2
+
+
+# ---- writes that are cut off
+
+
+def on_second_transaction(monkeypatch, action):
+    """Call `action(send)` in place of the second transaction that writes. `send()` sends that transaction."""
+    txn, numbers = KV.txn, count(1)
+
+    async def intercept(kv, *arguments, **options):
+        if arguments and next(numbers) == 2:
+            return await action(lambda: txn(kv, *arguments, **options))
+        return await txn(kv, *arguments, **options)
+
+    monkeypatch.setattr(KV, "txn", intercept)
+
+
+def overwrite_six_keys(site):
+    """Returns the rollback, which takes three transactions."""
+    for value in ("old", "new"):
+        revision = site.read().header.revision
+        for number in range(6):
+            site.member.put(f"/app/{number}", value)
+    return f"rollback /app/ --to {revision} --max-txn-ops 2"
+
+
+@pytest.mark.parametrize("is_applied", [False, True])
+@pytest.mark.parametrize("deletes", [False, True])
+def test_a_transaction_without_a_response_is_read_back(site, monkeypatch, is_applied, deletes):
+    async def lose_response(send):
+        if is_applied:
+            await send()
+            site.member.put("/app/2", "client")
+        raise TimeoutDueToLeaderFailError
+
+    command = overwrite_six_keys(site)
+    on_second_transaction(monkeypatch, lose_response)
+
+    output = site.run("rollback /app/ --to 2 --max-txn-ops 2 --prefix" if deletes else command)
+
+    assert (output["code"], output["result"]["written"]) == (0, 6)
+    wanted = {} if deletes else {f"/app/{number}": "old" for number in range(6)}
+    assert site.values() == wanted | ({"/app/2": "client"} if is_applied else {})
+
+
+@pytest.mark.parametrize("failure", ["interrupt", "no space", "no response"])
+def test_a_rollback_that_is_cut_off_has_its_count_and_its_undo(site, monkeypatch, failure):
+    async def fail(send):
+        if failure == "interrupt":
+            signal.raise_signal(signal.SIGINT)
+            return await send()
+        await send()
+        raise NoSpaceError if failure == "no space" else TimeoutDueToLeaderFailError
+
+    command, before = overwrite_six_keys(site), site.values()
+    monkeypatch.setattr(key_writer, "RETRY_S", 0)
+    on_second_transaction(monkeypatch, fail)
+
+    output = site.run(command)
+
+    result, is_known = output["result"], failure != "no response"
+    assert (output["code"], list(site.values().values()).count("old")) == (4, 4)
+    assert (result["written"], result["unconfirmed"]) == ((4, []) if is_known else (2, ["/app/2", "/app/3"]))
+    assert (site.run(result["undo"])["code"], site.values()) == (0, before)
+
+
+@pytest.mark.parametrize("site", ["--quota-backend-bytes=2000000"], indirect=True)
+def test_the_quota_is_checked_again_after_the_confirmation(site, monkeypatch):
+    def fill(*_):
+        for number in range(8):
+            site.member.put(f"filler{number}", "x" * 100_000)
+        site.member.call(lambda client: client.maintenance.defragment())  # the size then includes all writes
+
+    site.lose((f"/orders/{number}", "x" * 100_000) for number in range(6))
+    monkeypatch.setattr(Context, "confirm", fill)
+
+    assert (site.run("merge")["code"], site.values()) == (3, {})

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history.rollback import write_steps
+from balsad.balsadm.history.key_writer import KeyWriter
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.copies import reading
 from balsad.client.sync import Client
@@ -156,8 +156,10 @@ def date_before_a_restart(cluster, paths):
 
 
 def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history_on_any_machine(tmp_path, monkeypatch):
-    async def write_and_fail(client, steps):
-        await write_steps(client, steps)
+    write = KeyWriter.write
+
+    async def write_and_fail(writer, batch):
+        await write(writer, batch)
         raise Problem("no-answer", endpoints="m1")
 
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
@@ -170,7 +172,7 @@ def test_a_key_of_an_interrupted_merge_is_not_taken_for_shared_history_on_any_ma
         cluster.put("/config", "newer")
         merge = ("restore", tmp_path / "m1.bak", "--merge", "--yes")
         with monkeypatch.context() as patch:
-            patch.setattr("balsad.balsadm.operations.merge.write_steps", write_and_fail)
+            patch.setattr(KeyWriter, "write", write_and_fail)
             assert balsadm(*merge).code == 4
         monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "other-machine"))
 

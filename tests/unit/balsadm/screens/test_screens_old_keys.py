@@ -9,12 +9,15 @@ from balsad.balsadm.history.merge import MergePlan
 from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.object_plan import ObjectPlan
 from balsad.balsadm.history.object_writer import Outcome
+from balsad.balsadm.history.state import common_start
+from balsad.balsadm.operations.old_keys import UndoRange
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
 COPY = "/var/lib/etcd.bak"
 SOURCE = reports.Source(COPY, [COPY])
 LAYOUT = ObjectLayout(("/registry",))
+UNDO = UndoRange(name=b"/app/", is_prefix=True, before=214, until=215, is_exact=True)
 
 
 def keys(prefix, count):
@@ -36,7 +39,9 @@ def merge(shown, plan):
     outcome, facts = Outcome(written=set(plan.guards)), {"count": len(plan.guards), "name": COPY}
     shown.show(reports.merge_report(LAYOUT, plan, SOURCE))
     shown.confirm(Note("merge.step-put", facts), Note("merge.step-settle", facts))
-    shown.show(reports.after_merge_report(LAYOUT, plan, outcome, 212))
+    name = common_start(list(plan.guards))
+    undo = reports.undo_step(replace(UNDO, name=name), can_wait=name == b"/registry/")
+    shown.show(reports.after_merge_report(LAYOUT, outcome)).show(Report(next_steps=[undo]))
     shown.show(reports.outcome_report(LAYOUT, outcome, Note("merge.done", facts))).check()
 
 
@@ -61,7 +66,17 @@ def test_prefix(screen):
     shown.show(reports.rollback_report(LAYOUT, missing=keys("/app/", 2), changed=[b"/app/db"], kept=[b"/app/new"]))
     shown.confirm(Note("restore.step-put", {"count": 3}))
     shown.show(reports.outcome_report(LAYOUT, Outcome(), Note("rollback.done", {"count": 3})))
-    shown.show(Report(next_steps=[reports.undo_step(b"/app/", 214, needs_prefix_flag=False)])).check()
+    shown.show(Report(next_steps=[reports.undo_step(UNDO)])).check()
+
+
+def test_a_rollback_that_is_cut_off(screen):
+    shown = screen("balsadm rollback /app/ --to 2h")
+    shown.show(reports.rollback_report(LAYOUT, missing=[], changed=keys("/app/", 1000)))
+    shown.show(reports.leases_report(LAYOUT, [], [b"/app/leader"], []))
+    shown.confirm(Note("restore.step-put", {"count": 1000}))
+    outcome = Outcome(written=set(keys("/app/", 640)), unconfirmed=set(keys("/app/", 768)[640:]))
+    shown.show(reports.cut_off_report(LAYOUT, outcome, 1000))
+    shown.show(Report(next_steps=[reports.undo_step(replace(UNDO, until=None, is_exact=False))])).check()
 
 
 def test_undo(screen):

@@ -105,14 +105,14 @@ def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -
         (time_text(item.time_ms), f"{item.first}-{item.last}".removesuffix(f"-{item.first}"), str(item.count))
         for item in deletions
     ]
-    output.table(("time", "revisions", "deleted-keys"), rows, header=True)
+    output.table(("time", "revision-range", "deleted-keys"), rows, header=True)
     if len(found) > limit:
         output.say("past.more-versions", limit=limit)
     largest = max(deletions, key=lambda deletion: deletion.count)
-    point = f"{when.partition('@')[0]}@{largest.first - 1}" if when.startswith((BACKUP, FILE)) else largest.first - 1
-    command = balsadm(
-        "rollback", os.fsdecode(prefix), "--prefix", "--to", str(point), *context.given("target", "identity")
-    )
+    source = f"{when.partition('@')[0]}@" if when.startswith((BACKUP, FILE)) else ""
+    points = ("--to", f"{source}{largest.first - 1}", "--until", f"{source}{largest.last}")
+    flags = context.given("target", "target-option", "identity", "timeline")
+    command = balsadm("rollback", os.fsdecode(prefix), "--prefix", *points, "--deleted-only", *flags)
     output.say("past.deletions-next", revision=largest.first, command=output.advice(command))
     return True
 

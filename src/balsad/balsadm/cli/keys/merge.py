@@ -5,17 +5,17 @@ from __future__ import annotations
 from contextlib import closing
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.keys.write_reports import (
     after_merge_report,
     merge_report,
 )
 from balsad.balsadm.cli.keys.writing import (
-    check_quota,
+    plan_old_keys,
+    show_checks,
     show_findings,
-    show_objects,
-    show_outcome,
     show_with_commands,
+    showing_result,
     source_of_restore,
 )
 from balsad.balsadm.cli.names import shown
@@ -29,8 +29,9 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.merge import Merge
+from balsad.balsadm.operations.old_keys import OldKeys
 from balsad.balsadm.operations.settling import settle_merged
-from balsad.balsadm.output.report import NextStep, Report
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 from balsad.ctl.go_text import bytes_of
 
@@ -45,47 +46,40 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix))
         way_out = source_of_restore(context).restore_prefix(prefix).with_arguments("--dry-run")
         merge = Merge(context.session, copy, source.name, prefix, way_out)
-        check_quota(context, copy, merge.sizes)
-        _show(context, merge, source.name)
+        keys = plan_old_keys(context, merge)
+        _show(context, merge, keys, source.name)
         if (data_dir := data_dir_of(source.path)) and (v2_keys := sorted(read_v2(data_dir).key_set().entries)):
             output.show(Report(cost=[Note("merge.list-v2", {"keys": describe_keys(v2_keys)})]))
         settles = not prefix and not merge.comparison.theirs.is_contained
-        steps = [context.text("merge.step-put", count=len(merge.plan.guards))] if merge.plan.guards else []
+        steps = [context.text("merge.step-put", count=keys.count)] if keys.count else []
         if settles:
             steps.append(context.text("merge.step-settle", name=source.name))
         if not steps:
             output.show(Report(result=[Note("keys.none", {})]))
             return
         context.confirm(steps)
-        _write(context, merge)
-    outcome = merge.outcome
-    done = Note("merge.done", {"count": len(outcome.written), "name": source.name})
-    show_outcome(context, merge.objects.layout, outcome, done)
-    if settles and not (outcome.changed or outcome.stranded or outcome.vanished):
+        _write(context, keys, source.name)
+    if settles and not keys.outcome.has_gaps:
         settle_merged(context, source.path, merge.copy_keys)
 
 
-def _write(context: Context, merge: Merge) -> None:
-    try:
-        merge.write()
-    except (Problem, KeyboardInterrupt) as error:
-        context.output.show(Report(next_steps=[NextStep(Note("merge.repeat", {}))]))
-        if isinstance(error, Problem):
-            error.code = PARTLY  # a write without a response may have been applied
-        raise
-    finally:
-        context.output.result["merged"] = len(merge.outcome.written)
-        revision = merge.comparison.ours.revision
-        show_with_commands(context, after_merge_report(merge.objects.layout, merge.plan, merge.outcome, revision))
+def _write(context: Context, keys: OldKeys, name: str) -> None:
+    with showing_result(context, keys, lambda count: Note("merge.done", {"count": count, "name": name})):
+        try:
+            context.session.call(keys.write())
+        finally:
+            context.output.result["merged"] = len(keys.outcome.written)
+            context.output.show(after_merge_report(keys.objects.layout, keys.outcome))
 
 
-def _show(context: Context, merge: Merge, name: str) -> None:
-    output, plan, copy, source = context.output, merge.plan, merge.comparison.theirs, source_of_restore(context)
+def _show(context: Context, merge: Merge, keys: OldKeys, name: str) -> None:
+    output, copy, source = context.output, merge.comparison.theirs, source_of_restore(context)
+    plan = merge.plan.without({*keys.objects.stranded, *keys.objects.claim_owners})
     output.say_detail("merge.common", name=name, revision=merge.comparison.common)
-    show_with_commands(context, merge_report(merge.objects.layout, plan, source))
-    show_objects(context, merge.objects, source)
+    show_with_commands(context, merge_report(merge.layout, plan, source))
+    show_checks(context, keys, source)
     output.result.update(missing=len(plan.missing), changed=len(plan.changed), leased=len(plan.leased))
-    output.result.update(merged=0, changed_meanwhile=[])
+    output.result.update(merged=0)
     output.result["merge"] = {
         "common_revision": merge.comparison.common,
         "missing": plan.missing,
@@ -100,7 +94,6 @@ def _show(context: Context, merge: Merge, name: str) -> None:
     }
     if plan.missing and copy.may_be_earlier_state:
         show_findings(context, [Finding(id="merge-maybe-deleted", remedy="", facts={"count": len(plan.missing)})])
-    show_findings(context, merge.findings)
 
 
 def _show_accounts(context: Context, copy: Side) -> dict[str, list[str]]:

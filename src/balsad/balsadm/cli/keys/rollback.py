@@ -2,34 +2,22 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+from contextlib import ExitStack
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, USAGE, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.cli.keys.write_reports import (
-    Source,
-    rollback_report,
-    undo_step,
-)
-from balsad.balsadm.cli.keys.writing import (
-    check_quota,
-    record_leased,
-    show_objects,
-    show_outcome,
-    show_with_commands,
-    source_at,
-)
+from balsad.balsadm.cli.keys.write_reports import Source, rollback_report
+from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_at
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
-from balsad.balsadm.history import FileState, LiveState, State, differences
-from balsad.balsadm.history.object_plan import ObjectPlan, plan_objects
-from balsad.balsadm.history.object_writer import write_rollback
-from balsad.balsadm.history.objects import ROOT, before_deletion, is_being_deleted
-from balsad.balsadm.history.rollback import TXN_OPS, KeyWrite, Plan, batches, live_leases, plan_rollback
+from balsad.balsadm.history import FileState, LiveState, State
+from balsad.balsadm.history.live import TXN_OPS
+from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.invocation.write_target import require_one_cluster
+from balsad.balsadm.operations.old_keys import OldKeys
+from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
@@ -42,32 +30,33 @@ def rollback(context: Context) -> None:
         raise Problem("empty-value", code=USAGE, name="KEY")
     if not when or when == "0":  # etcd reads revision 0 as the latest
         raise Problem("rollback-when", code=USAGE, key=shown(name), quoted=quote(name))
-    refuse_empty(context, "to", "timeline")
+    refuse_empty(context, "to", "until", "timeline")
     txn_ops = context.flags.number("max-txn-ops")
     if txn_ops < 1:
         raise Problem("max-txn-ops", code=USAGE, count=txn_ops)
     require_one_cluster(context)
-    with open_point(context.sources, when, name) as old:
+    session, until_point = context.session, context.flags.text("until")
+    with ExitStack() as files:
+        # The result describes the point that is opened last.
+        until = files.enter_context(open_point(context.sources, until_point, name)) if until_point else None
+        old = files.enter_context(open_point(context.sources, when, name))
+        undone = Undone.DELETIONS if context.flags.on("deleted-only") else Undone.ALL
+        selection = Rollback(session.client, old, name, is_prefix=is_prefix, undone=undone, until=until)
         if not is_prefix:
-            check_is_key(context, name, old, context.session.call(LiveState.at(context.session.client, name)))
-            _warn_if_terminating(context, name, old)
-            if namespace := re.fullmatch(f"{ROOT}/namespaces/([^/]+)", shown(name)):
-                remedy = balsadm("k8s undo", "namespace", namespace[1])
-                context.output.find("namespace-key-only", severity="info", about=namespace[1], remedy=remedy)
-        put_back(
-            context, old, name if is_prefix else [name], source_at(context, when), delete_added=True, txn_ops=txn_ops
-        )
+            check_is_key(context, name, old, session.call(LiveState.at(session.client, name)))
+            selection.is_termination_explained = _advise_earlier_version(context, name, old)
+        context.output.report(*selection.hints)
+        put_back(context, selection, source_at(context, when), txn_ops)
 
 
-def _warn_if_terminating(context: Context, name: bytes, old: State) -> None:
-    """An object that was being deleted then would be deleted again; there may be a version from before that."""
+def _advise_earlier_version(context: Context, name: bytes, old: State) -> bool:
+    """If an object was terminating then, advise the version from before that. Returns whether there is one."""
     kv = context.session.call(old.load([name])).get(name)
     if kv is None or not is_being_deleted(kv.value):
-        return
+        return False
     version = context.session.call(before_deletion(old, name))
     if version is None:
-        context.output.find("goes-again", severity="info", count=1)
-        return
+        return False
     when = str(version.revision)
     if not isinstance(old, LiveState):
         source = (
@@ -78,73 +67,50 @@ def _warn_if_terminating(context: Context, name: bytes, old: State) -> None:
         when = f"{source}@{when}"
     remedy = balsadm("rollback", name, "--to", when)
     context.output.find("was-going", about=shown(name), remedy=remedy)
+    return True
 
 
-def put_back(
-    context: Context,
-    old: State,
-    keys: bytes | list[bytes],
-    source: Source,
-    *,
-    delete_added: bool,
-    txn_ops: int = TXN_OPS,
-) -> None:
+def put_back(context: Context, selection: Rollback, source: Source, txn_ops: int = TXN_OPS) -> None:
     """Show what differs from an old state, ask, and write it. Raises Done, Problem."""
+    session, output, old = context.session, context.output, selection.old
     if isinstance(old, FileState):
         old.verify()
-    session, output = context.session, context.output
-    name = keys if isinstance(keys, bytes) else keys[0]
-    now = session.call(LiveState.at(session.client, name))
-    leases = session.call(live_leases(session.client))
-    changes = differences(old, now, keys)
-    plan = session.call(plan_rollback(changes, without_lease=context.flags.on("without-lease"), leases=leases))
-    wanted = plan.steps if delete_added else plan.puts
-    if not plan.steps and isinstance(keys, bytes) and not session.call(old.keys(keys)):
-        raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(keys) or "-")
-    objects = session.call(plan_objects(session.client, old, wanted))
-    steps = [step for step in wanted if not objects.leaves_out(step.key)]
-    check_quota(context, old, [step.size for step in steps if not step.is_deletion])
+    keys = plan_old_keys(context, selection, txn_ops)
+    is_same = not (keys.count or keys.left_out or selection.newer or selection.written_since)
+    if is_same and selection.is_prefix and not session.call(old.keys(selection.prefix)):
+        raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(selection.prefix) or "-")
 
-    counts = {"missing": len(plan.missing), "changed": len(plan.changed), "added": len(plan.deletes)}
-    output.result.update(counts, path=name, changed_meanwhile=[])
-    output.show(_report(plan, objects, delete_added=delete_added))
-    record_leased(context, plan.leased)
-    show_objects(context, objects, source)
-    if objects.is_partial:
-        output.code = PARTLY
-    if not steps:
-        output.show(Report(result=[Note("keys.none" if wanted or plan.leased else "restore.nothing", {})]))
-        return
-    context.confirm(_plan_lines(context, steps, objects, txn_ops))
-
-    outcome = session.call(write_rollback(session.client, steps, objects, txn_ops))
-    show_outcome(context, objects.layout, outcome, Note("rollback.done", {"count": len(outcome.written)}))
-    undo = undo_step(name, now.revision, needs_prefix_flag=isinstance(keys, bytes) and not name.endswith(b"/"))
-    show_with_commands(context, Report(next_steps=[undo]))
-
-
-def _report(plan: Plan, objects: ObjectPlan, *, delete_added: bool) -> Report:
-    def keys_of(steps: Sequence[KeyWrite]) -> list[bytes]:
-        return [step.key for step in steps if not objects.leaves_out(step.key)]
-
-    return rollback_report(
-        objects.layout,
-        missing=keys_of(plan.missing),
-        changed=keys_of(plan.changed),
-        deleted=keys_of(plan.deletes) if delete_added else (),
-        kept=() if delete_added else keys_of(plan.deletes),
-        leased=plan.leased,
+    added_count = len(keys.deleted) + len(selection.newer)
+    output.result.update(path=selection.prefix, missing=len(keys.missing), changed=len(keys.changed), added=added_count)
+    output.show(
+        rollback_report(
+            keys.objects.layout,
+            missing=keys.missing,
+            changed=keys.changed,
+            deleted=keys.deleted,
+            kept=selection.newer,
+            written_since=selection.written_since,
+        )
     )
+    if context.flag("until"):
+        output.result["written_since"] = selection.written_since
+    show_checks(context, keys, source)
+    if keys.objects.is_partial:
+        output.code = PARTLY
+    if not keys.count:
+        output.show(Report(result=[Note("keys.none" if keys.left_out else "restore.nothing", {})]))
+        return
+    context.confirm(_plan_lines(context, keys))
+    with showing_result(context, keys, lambda count: Note("rollback.done", {"count": count})):
+        session.call(keys.write())
 
 
-def _plan_lines(context: Context, steps: Sequence[KeyWrite], objects: ObjectPlan, txn_ops: int) -> list[str]:
+def _plan_lines(context: Context, keys: OldKeys) -> list[str]:
     lines = []
-    deletion_count = sum(step.is_deletion for step in steps)
-    if put_count := len(steps) - deletion_count:
+    if put_count := len(keys.missing) + len(keys.changed):
         lines.append(context.text("restore.step-put", count=put_count))
-    if deletion_count:
-        lines.append(context.text("restore.step-delete", count=deletion_count))
-    has_objects = any(objects.layout.directory(step.key) for step in steps)
-    if len(next(batches(steps, 1 if has_objects else txn_ops))) < len(steps):
+    if keys.deleted:
+        lines.append(context.text("restore.step-delete", count=len(keys.deleted)))
+    if keys.transaction_count > 1:
         lines[-1] += context.text("rollback.parts")
     return lines

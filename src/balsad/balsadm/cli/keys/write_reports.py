@@ -9,13 +9,14 @@ from typing import Final
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.history.key_groups import describe_keys, group_keys
+from balsad.balsadm.history.key_writer import Outcome
 from balsad.balsadm.history.lost_objects import describe_objects
 from balsad.balsadm.history.merge import MergePlan
 from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.object_plan import ObjectPlan
-from balsad.balsadm.history.object_writer import Outcome
 from balsad.balsadm.history.objects import kind_name
 from balsad.balsadm.history.state import common_start, is_prefix
+from balsad.balsadm.operations.old_keys import UndoRange
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep, Report
 from balsad.balsadm.texts import Note
 
@@ -159,6 +160,30 @@ def outcome_report(layout: ObjectLayout, outcome: Outcome, done: Note) -> Report
     return Report(result=result, next_steps=next_steps)
 
 
+def cut_off_report(layout: ObjectLayout, outcome: Outcome, planned_count: int) -> Report:
+    """Like `outcome_report`, for writes that a failure has ended."""
+    report = outcome_report(
+        layout, outcome, Note("keys.cut-off", {"count": len(outcome.written), "all": planned_count})
+    )
+    unconfirmed = _counted("keys.unconfirmed", layout, sorted(outcome.unconfirmed))
+    return Report(result=[*report.result, *unconfirmed], next_steps=[NextStep(Note("keys.complete", {}))])
+
+
+def leases_report(
+    layout: ObjectLayout, expired: Sequence[bytes], held: Sequence[bytes], run_out: Sequence[bytes]
+) -> Report:
+    groups = {"keys.expired": expired, "keys.held": held, "keys.run-out": run_out}
+    return Report(cost=[item for text_id, keys in groups.items() for item in _counted(text_id, layout, keys)])
+
+
+def undo_step(undo: UndoRange, *, can_wait: bool = False) -> NextStep:
+    flags = ["--prefix"] if undo.is_prefix and not undo.name.endswith(b"/") else []
+    flags += ["--to", str(undo.before)]
+    if undo.until is not None:
+        flags += ["--until", str(undo.until)]
+    return NextStep(Note(undo.text_id, {}), _rollback(undo.name, *flags), can_wait)
+
+
 # ---- rollback, restore --prefix and k8s undo
 
 
@@ -169,18 +194,13 @@ def rollback_report(
     changed: Sequence[bytes],
     deleted: Sequence[bytes] = (),
     kept: Sequence[bytes] = (),
-    leased: Sequence[bytes] = (),
+    written_since: Sequence[bytes] = (),
 ) -> Report:
     deletions = _listed(Note("keys.deleted", {"count": len(deleted)}), layout, deleted)
     return Report(
         situation=[*_writes(layout, missing, changed), *deletions],
-        cost=[*_counted("keys.kept", layout, kept), *_counted("keys.expired", layout, leased)],
+        cost=[*_counted("keys.kept", layout, kept), *_counted("keys.written-since", layout, written_since)],
     )
-
-
-def undo_step(name: bytes, revision: int, *, needs_prefix_flag: bool) -> NextStep:
-    flags = ["--prefix"] if needs_prefix_flag else []
-    return NextStep(Note("rollback.undo", {}), _rollback(name, *flags, "--to", str(revision)))
 
 
 def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source) -> Report:
@@ -242,13 +262,6 @@ def _few_groups(keys: Sequence[bytes]) -> Iterable[Sequence[bytes]]:
     return [keys] if len(directories) > _LINES_MAX else directories.values()
 
 
-def after_merge_report(layout: ObjectLayout, plan: MergePlan, outcome: Outcome, revision: int) -> Report:
-    """`revision` is the cluster's before the merge."""
-    replaced = [key for key in plan.changed if key in outcome.written]
-    commands = (_rollback(key, "--to", str(revision)) for key in replaced[:_EXAMPLES_MAX])
-    steps = _steps(Note("merge.undo", {}), commands)
-    if len(replaced) > _EXAMPLES_MAX:
-        steps.append(NextStep(Note("merge.undo-more", {}), balsadm("diff", "--from", str(revision))))
-    if any(map(layout.directory, outcome.written)):
-        steps.append(NextStep(Note("merge.restart", {}), can_wait=True))
-    return Report(next_steps=steps)
+def after_merge_report(layout: ObjectLayout, outcome: Outcome) -> Report:
+    has_objects = any(map(layout.directory, outcome.written))
+    return Report(next_steps=[NextStep(Note("merge.restart", {}), can_wait=True)] if has_objects else [])

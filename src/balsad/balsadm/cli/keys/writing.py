@@ -1,20 +1,29 @@
-"""What all commands that write old keys do before the question, and after the writes."""
+"""How the commands that write old keys plan them, and show the plan and the result. operations/old_keys.py decides."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import signal
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import PARTLY
+from balsad.balsadm.base.problem import PARTLY, Problem
 from balsad.balsadm.base.redaction import redact_passwords
-from balsad.balsadm.cli.keys.write_reports import Source, objects_report, outcome_report
+from balsad.balsadm.cli.keys.write_reports import (
+    Source,
+    cut_off_report,
+    leases_report,
+    objects_report,
+    outcome_report,
+    undo_step,
+)
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history import LiveState, State
-from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
-from balsad.balsadm.history.object_plan import ObjectPlan
-from balsad.balsadm.history.object_writer import Outcome
+from balsad.balsadm.cluster.cluster_client import read_quota_bytes
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history.live import TXN_OPS
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.write_quota import require_room
+from balsad.balsadm.operations.old_keys import OldKeys, Selection, WriteOptions, stranded_findings
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.texts import Note
 
@@ -29,10 +38,31 @@ def source_of_restore(context: Context) -> Source:
     return source_at(context, context.args[0] if context.args and not at else "", *context.args, *at)
 
 
-def check_quota(context: Context, old: State, sizes: Sequence[int]) -> None:
+def plan_old_keys(context: Context, selection: Selection, txn_ops: int = TXN_OPS) -> OldKeys:
     """Raises Problem."""
-    needs_history, is_dry_run = isinstance(old, LiveState), context.flags.on("dry-run")
-    show_findings(context, require_room(context.session, sizes, needs_history=needs_history, is_dry_run=is_dry_run))
+    session, flags = context.session, context.flags
+
+    async def read_quota(member: MemberStatus) -> int | None:
+        return read_quota_bytes(session.connection, member)
+
+    options = WriteOptions(
+        without_lease=flags.on("without-lease"),
+        restores_leases=flags.on("restore-leases"),
+        is_dry_run=flags.on("dry-run"),
+        txn_ops=txn_ops,
+    )
+    return session.call(OldKeys.plan(session.client, selection, options, read_quota))
+
+
+def show_checks(context: Context, keys: OldKeys, source: Source) -> None:
+    """Add to the plan what the checks have left out, and what they warn of."""
+    output = context.output
+    output.result.update(leased=keys.leased_count, owners_unchecked=keys.objects.unchecked_count, written=0)
+    output.result.setdefault("changed_meanwhile", [])
+    output.record(*keys.left_out)
+    output.show(leases_report(keys.objects.layout, keys.expired, sorted(keys.leases.held), sorted(keys.leases.run_out)))
+    show_with_commands(context, objects_report(keys.objects, source))
+    show_findings(context, keys.warnings)
 
 
 def show_findings(context: Context, findings: Sequence[Finding]) -> None:
@@ -51,27 +81,63 @@ def show_with_commands(context: Context, report: Report) -> None:
     recorded += [redact_passwords(output.advice(command)) for command in commands]
 
 
-def show_objects(context: Context, plan: ObjectPlan, source: Source) -> None:
-    """Name the objects that are left out."""
-    show_with_commands(context, objects_report(plan, source))
-    context.output.result["owners_unchecked"] = plan.unchecked_count
-    _record_stranded(context, plan.layout, plan.stranded)
-    for key, claim in plan.claim_owners.items():
-        context.output.record(Finding(id="owns-claim", about=shown(key), remedy="", facts={"claim": shown(claim)}))
+@contextmanager
+def showing_result(
+    context: Context, keys: OldKeys, done: Callable[[int], Note], changed_finding: str = "changed-meanwhile"
+) -> Iterator[None]:
+    """Around `keys.write()`: print what it has done and how to undo that, and set the exit code, also if it fails.
+
+    `done` describes a number of written keys.
+    """
+    try:
+        with _stopping_on_signals(keys):
+            yield
+    except (Problem, KeyboardInterrupt) as error:
+        if keys.outcome.may_have_written:
+            _show_outcome(context, keys, None, changed_finding)
+            if isinstance(error, Problem):
+                error.code = PARTLY
+        raise
+    _show_outcome(context, keys, done(len(keys.outcome.written)), changed_finding)
 
 
-def show_outcome(
-    context: Context, layout: ObjectLayout, outcome: Outcome, done: Note, changed_finding: str = "changed-meanwhile"
-) -> None:
-    """Print the result, and set the exit code."""
-    output = context.output
-    output.show(outcome_report(layout, outcome, done))
+@contextmanager
+def _stopping_on_signals(keys: OldKeys) -> Iterator[None]:
+    """The first Ctrl+C waits for the running transactions, so that the count is exact. The second does not."""
+
+    def stop(*_: object) -> None:
+        keys.stop()
+        for number in numbers:
+            signal.signal(number, signal.default_int_handler)
+
+    is_main = threading.current_thread() is threading.main_thread()
+    wanted = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
+    numbers = [number for number in wanted if signal.getsignal(number) in (signal.SIG_DFL, signal.default_int_handler)]
+    with ExitStack() as handlers:
+        for number in numbers:
+            handlers.callback(signal.signal, number, signal.signal(number, stop))
+        yield
+
+
+def _show_outcome(context: Context, keys: OldKeys, done: Note | None, changed_finding: str) -> None:
+    """`done` is None if the writes were cut off."""
+    output, outcome, layout = context.output, keys.outcome, keys.objects.layout
+    output.result["written"] = len(outcome.written)
+    if done is None:
+        output.result["unconfirmed"] = sorted(outcome.unconfirmed)
+        output.show(cut_off_report(layout, outcome, keys.count))
+    else:
+        output.show(outcome_report(layout, outcome, done))
     record_changed(context, changed_finding, sorted(outcome.changed))
-    _record_stranded(context, layout, outcome.stranded)
+    output.record(*stranded_findings(layout, outcome.stranded))
     if outcome.stranded:
         output.code = PARTLY
     for key in outcome.vanished:
         output.record(Finding(id="object-vanished", severity="error", about=shown(key), remedy=""))
+    if (undo := keys.undo) is not None:
+        step = undo_step(undo, can_wait=bool(keys.objects.objects))  # it follows a restart of Kubernetes' controllers
+        output.result["undo"] = redact_passwords(output.advice(step.command))
+        show_with_commands(context, Report(next_steps=[step]))
 
 
 def record_changed(context: Context, finding: str, keys: Sequence[bytes]) -> None:
@@ -83,19 +149,3 @@ def record_changed(context: Context, finding: str, keys: Sequence[bytes]) -> Non
     output.record(*(Finding(id=finding, about=shown(key), remedy="") for key in keys))
     if keys:
         output.code = PARTLY
-
-
-def record_leased(context: Context, keys: Sequence[bytes]) -> None:
-    context.output.result["leased"] = len(keys)
-    if keys:
-        context.output.record(Finding(id="leased-keys", remedy="--without-lease", facts={"count": len(keys)}))
-
-
-def _record_stranded(context: Context, layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> None:
-    for key, lacking in stranded.items():
-        if layout.directory(key) == VOLUMES:
-            name, claim = layout.place(key)[1], "/".join(layout.place(lacking))
-            finding = Finding(id="volume-unclaimed", about=name, remedy="", facts={"claim": claim})
-        else:
-            finding = Finding(id="object-left-out", about=shown(key), remedy="", facts={"lacks": shown(lacking)})
-        context.output.record(finding)

@@ -15,13 +15,11 @@ from balsad.balsadm.cli.keys.write_reports import (
     rollback_report,
 )
 from balsad.balsadm.cli.keys.writing import (
-    check_quota,
+    plan_old_keys,
     record_changed,
-    record_leased,
-    show_findings,
-    show_objects,
-    show_outcome,
+    show_checks,
     show_with_commands,
+    showing_result,
     source_at,
 )
 from balsad.balsadm.cli.kubernetes.k8s import (
@@ -45,7 +43,6 @@ from balsad.balsadm.history.points import with_stored
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
-from balsad.balsadm.operations.k8s_restore_checks import check_restored
 from balsad.balsadm.operations.k8s_undo import Undo, missing_claims
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
@@ -98,23 +95,24 @@ def _restore_objects(context: Context, old: State, keys: Sequence[bytes], layout
         context.output.say("restore.nothing")
         return
     output, prefix = context.output, common_directory(keys)
+    selection = Undo(context.session.client, old, keys, layout)
     with needs(prefix):
-        plan = Undo(context.session, old, keys, layout, without_lease=context.flags.on("without-lease"))
-    check_quota(context, old, list(plan.sizes.values()))
+        # Each object gets a revision of its own, also in a copy that does not record its root.
+        plan = plan_old_keys(context, selection, txn_ops=1)
     output.result["missing"] = len(plan.missing)
-    output.show(rollback_report(layout, missing=plan.missing, changed=plan.changed, leased=plan.leased))
-    show_with_commands(context, existing_report(layout, plan.existing, source))
-    record_changed(context, "there-again", plan.existing)
-    record_leased(context, plan.leased)
+    output.show(rollback_report(layout, missing=plan.missing, changed=plan.changed))
+    show_with_commands(context, existing_report(layout, selection.existing, source))
+    record_changed(context, "there-again", selection.existing)
     has_namespace = any(layout.directory(key) == ParentKind.NAMESPACE for key in keys)
-    show_objects(context, plan.objects, Source() if has_namespace else source)  # the advice would be this command
+    show_checks(context, plan, Source() if has_namespace else source)  # the advice would be this command
     if plan.objects.is_partial:
         output.code = PARTLY
-    if not plan.sizes:
-        output.show(Report(result=[Note("keys.none" if output.code or plan.leased else "restore.nothing", {})]))
+    if not plan.count:
+        output.show(Report(result=[Note("keys.none" if output.code or plan.left_out else "restore.nothing", {})]))
         return
-    show_findings(context, check_restored(context.session, old, layout, list(plan.sizes)))
-    context.confirm([context.text("restore.step-put", count=len(plan.sizes))])
-    with needs(prefix, writes=True):
-        outcome = plan.write()
-    show_outcome(context, layout, outcome, Note("k8s.undone", {"count": len(outcome.written)}), "there-again")
+    context.confirm([context.text("restore.step-put", count=plan.count)])
+    with (
+        showing_result(context, plan, lambda count: Note("k8s.undone", {"count": count}), "there-again"),
+        needs(prefix, writes=True),
+    ):
+        context.session.call(plan.write())

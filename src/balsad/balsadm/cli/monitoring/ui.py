@@ -11,6 +11,7 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, os_errors_as
+from balsad.balsadm.cluster.cluster_client import read_quota_bytes
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.doctor.health import recorded_members
@@ -143,6 +144,7 @@ def _site(
         operator = Visitor(client, asks_as=context.session.connection.user_name)
         operator.seen = tuple(recorded_members(context, ""))
         operator.check_write_target = partial(_check_write_target, context, context.session.connection, client)
+        operator.read_quota = partial(read_quota_bytes, context.session.connection)
         return site(tabs=TABS, operator=operator, source=source)
 
     async def log_in(user: str, password: str) -> Visitor | None:
@@ -157,6 +159,7 @@ def _site(
             await own.close()
             return None
         visitor.check_write_target = partial(_check_write_target, context, connection, own)
+        visitor.read_quota = partial(read_quota_bytes, connection)
         return visitor
 
     return site(tabs=TABS_OF_USERS, log_in=log_in)

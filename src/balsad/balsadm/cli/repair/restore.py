@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from contextlib import closing, suppress
 
 from balsad.balsadm.base.disk_space import require_space
@@ -35,6 +36,7 @@ from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.recover.db_metadata import revision_of
 from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
 from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
+from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.output.progress import stage
 from balsad.balsadm.survey.copies.choices import record_export
 from balsad.balsadm.survey.table.actions import RestoreCopy
@@ -47,8 +49,8 @@ from balsad.server.storage import DataDir
 _DESTINATIONS = ("to-dir", "to-file", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}
 _IGNORED_FLAGS = {
-    "to-dir": ("delete-new", "only", "gone", "ca-key"),
-    "to-file": ("delete-new", "name", "members", "only", "gone", "ca-key"),
+    "to-dir": ("restore-leases", "delete-new", "only", "gone", "ca-key"),
+    "to-file": ("restore-leases", "delete-new", "name", "members", "only", "gone", "ca-key"),
     "prefix": ("name", "members", "only", "gone", "ca-key"),
     "merge": ("name", "members", "only", "gone", "ca-key"),
     "print": ("delete-new", "name", "ca-key"),
@@ -180,4 +182,7 @@ def _prefix(context: Context, source: OpenedSource) -> None:
     with closing(FileState(source.path)) as old:
         if not deletes and not context.session.call(old.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix) or "-")
-        put_back(context, old, prefix, source_of_restore(context), delete_added=deletes)
+        old.time_s = time.time() - source.age_s
+        undone = Undone.ALL if deletes else Undone.ALL_BUT_CREATIONS
+        selection = Rollback(context.session.client, old, prefix, is_prefix=True, undone=undone)
+        put_back(context, selection, source_of_restore(context))

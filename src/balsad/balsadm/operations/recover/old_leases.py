@@ -18,6 +18,7 @@ from balsad.balsadm.history.changes import PART_KEYS
 from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.key_groups import KeyTally, describe_keys
 from balsad.balsadm.history.lease_rule import LeaseVerdict, judge_lease
+from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.output.report import Detail, Indented
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Note
@@ -99,7 +100,7 @@ class OldLeases:
         for verdict, keys in left_out.items():
             if keys:
                 output.add_cost(Indented(Note(_REASONS[verdict], KeyTally.of(keys).fields)))
-                output.add_cost(*(Detail(Indented(Indented(key.decode(errors="backslashreplace")))) for key in keys))
+                output.add_cost(*(Detail(Indented(Indented(shown_key(key)))) for key in keys))
 
 
 async def _read_present_leases(client: Client, keys: Sequence[bytes]) -> dict[bytes, int]:

@@ -1,0 +1,343 @@
+"""`OldKeys`: the one path by which old keys return to a running cluster.
+
+`rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`,
+and show the values that this object has:
+
+    plan    leases             no lock returns to an earlier holder          history/lease_check.py
+            owners and claims  no object that Kubernetes would delete        history/object_plan.py
+            volumes            a warning about claims that will be Lost      k8s_restore_checks.py
+            quota              no writes that would raise NOSPACE            write_quota.py
+    write   the quota again, since the plan may have waited for an answer
+            plain keys in batches                                            history/key_writer.py
+            Kubernetes' objects in their order, and a check that they stay   history/object_writer.py
+
+If `write` fails, `outcome` and `undo` still describe what it has done. Its coroutines raise RequestError and Problem.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterable, AsyncIterator, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.history import Difference, FileState, LiveState, State
+from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
+from balsad.balsadm.history.lease_check import LeaseCheck
+from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_since
+from balsad.balsadm.history.live import TXN_OPS
+from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
+from balsad.balsadm.history.object_order import write_order
+from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
+from balsad.balsadm.history.object_writer import ObjectWriter
+from balsad.balsadm.history.rollback import Plan, live_leases, plan_rollback
+from balsad.balsadm.history.state import common_start, shown_key
+from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
+from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader
+from balsad.client import Client
+
+_PAGE_KEYS: Final = 4 * TXN_OPS
+_PAGE_BYTES: Final = 4 * TXN_BYTES
+
+
+class Selection(ABC):
+    """The keys that a command wants back from the state `old`. Their values are read once, and held in memory."""
+
+    def __init__(self, old: State, prefix: bytes) -> None:
+        """All keys begin with `prefix`."""
+        self.old = old
+        self.prefix = prefix
+        self.is_termination_explained = False
+        """Whether the command has already said that its object was terminating, with a better command."""
+
+    @abstractmethod
+    def differences(self) -> AsyncIterator[Difference]:
+        """Each key as it should be again, and as the cluster has it."""
+
+    async def before_writing(self) -> None:  # noqa: B027
+        """Prepare for the first write."""
+
+    async def after_page(self, writer: KeyWriter, keys: Sequence[bytes]) -> None:  # noqa: B027
+        """These keys have been written or skipped."""
+
+    async def after_writing(self) -> None:  # noqa: B027
+        """All keys have been written or skipped."""
+
+
+class PagedSelection(Selection):
+    """A selection of any size that deletes nothing. Its values are read for the plan, and again for the writes."""
+
+    def __init__(self, old: State, prefix: bytes, layout: ObjectLayout) -> None:
+        super().__init__(old, prefix)
+        self.layout = layout
+
+    @abstractmethod
+    def read_again(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
+        """Like `differences`, for some of its keys, and without those that must no longer be written."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WriteOptions:
+    without_lease: bool = False
+    restores_leases: bool = False
+    """Whether keys return to earlier holders, as long as their leases exist."""
+    is_dry_run: bool = False
+    txn_ops: int = TXN_OPS
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UndoRange:
+    """The rollback that undoes the writes: of a key or a prefix, to the revision `before`."""
+
+    name: bytes
+    is_prefix: bool
+    before: int
+    until: int | None
+    """The revision of the last write; None if that is unknown."""
+    is_exact: bool
+    """False if it may also undo what clients have written meanwhile."""
+
+    @property
+    def text_id(self) -> str:
+        """The sentence that says what the rollback undoes."""
+        if self.is_exact:
+            return "rollback.undo"
+        return "rollback.undo-open" if self.until is None else "rollback.undo-shared"
+
+
+class OldKeys:
+    """One plan, which is written at most once: `keys = await OldKeys.plan(...)`, and then `await keys.write()`."""
+
+    objects: ObjectPlan
+
+    def __init__(
+        self, client: Client, selection: Selection, options: WriteOptions, quota: QuotaCheck, leases: frozenset[int]
+    ) -> None:
+        self.missing: list[bytes] = []
+        self.changed: list[bytes] = []
+        self.deleted: list[bytes] = []
+        self.expired: list[bytes] = []
+        """The keys that are left out because their lease is gone."""
+        self.warnings: list[Finding] = []
+        """About what is written. `left_out` has the findings about what is not."""
+        self.leases = LeaseCheck(client, () if options.without_lease else leases, _age_s(selection.old))
+        self._writer = KeyWriter(client)
+        self.outcome = self._writer.outcome
+        self._client = client
+        self._selection = selection
+        self._options = options
+        self._quota = quota
+        self._live_leases = leases
+        self._held_steps: dict[bytes, KeyWrite] = {}
+        """All writes, unless the selection is paged."""
+        self._sizes: dict[bytes, int] = {}
+        """The size of each write of a paged selection."""
+        self._revision_before = 0
+
+    # ---- the plan
+
+    @classmethod
+    async def plan(
+        cls, client: Client, selection: Selection, options: WriteOptions, read_quota: QuotaReader
+    ) -> OldKeys:
+        """Read and check everything. It refuses if the keys do not fit."""
+        quota = QuotaCheck(client, read_quota, needs_history=isinstance(selection.old, LiveState))
+        keys = cls(client, selection, options, quota, await live_leases(client))
+        await keys._plan()
+        return keys
+
+    async def _plan(self) -> None:
+        client, selection = self._client, self._selection
+        if isinstance(selection, PagedSelection):
+            layout = selection.layout
+        else:
+            steps = self._list(await self._writes_of(selection.differences()))
+            self._held_steps = {step.key: step for step in steps}
+            layout = await find_layout(client, steps)
+
+        planner, checks = ObjectPlanner(client, selection.old, layout), RestoreChecks(client, layout)
+        async for page in self._planned_pages():
+            planner.add(page)
+            checks.add(page)
+        self.objects = await planner.plan()
+        for key in (*self.objects.stranded, *self.objects.claim_owners):
+            self._held_steps.pop(key, None)
+            self._sizes.pop(key, None)
+        for keys in (self.missing, self.changed, self.deleted):
+            keys[:] = [key for key in keys if not self.objects.leaves_out(key)]
+
+        self.warnings = await self._quota.require_room(self._put_sizes(), is_dry_run=self._options.is_dry_run)
+        self.warnings += await checks.findings(self.objects, of_terminating=not selection.is_termination_explained)
+
+    async def _planned_pages(self) -> AsyncIterator[Sequence[KeyWrite]]:
+        if not isinstance(self._selection, PagedSelection):
+            yield list(self._held_steps.values())
+            return
+        async for page in _in_pages(self._selection.differences()):
+            steps = self._list(await self._writes_of(_each(page)))
+            self._sizes.update((step.key, step.size) for step in steps)
+            yield steps
+
+    async def _writes_of(self, changes: AsyncIterable[Difference]) -> Plan:
+        if not self._options.restores_leases:
+            changes = self.leases.permitted(changes)
+        return await plan_rollback(changes, without_lease=self._options.without_lease, leases=self._live_leases)
+
+    def _list(self, plan: Plan) -> list[KeyWrite]:
+        """Add the keys to the lists that are shown, and return their writes."""
+        self.missing += [step.key for step in plan.missing]
+        self.changed += [step.key for step in plan.changed]
+        self.deleted += [step.key for step in plan.deletes]
+        self.expired += plan.leased
+        return plan.steps
+
+    def _put_sizes(self) -> list[int]:
+        return [*self._sizes.values(), *(step.size for step in self._held_steps.values() if not step.is_deletion)]
+
+    @property
+    def count(self) -> int:
+        """The number of keys to write or delete."""
+        return len(self.missing) + len(self.changed) + len(self.deleted)
+
+    @property
+    def leased_count(self) -> int:
+        """The number of keys that are left out because of their leases."""
+        return len(self.expired) + len(self.leases.held) + len(self.leases.run_out)
+
+    @property
+    def transaction_count(self) -> int:
+        """How many transactions it takes at least, for a selection that is not paged."""
+        layout, steps = self.objects.layout, self._held_steps.values()
+        plain = batches((step for step in steps if layout.directory(step.key) is None), self._options.txn_ops)
+        families = sum(map(len, write_order(self.objects.objects)))
+        return sum(1 for _ in plain) + families + len(self._deleted_objects())
+
+    def new_value(self, key: bytes) -> bytes:
+        """The value that a key gets, for a selection that is not paged."""
+        return self._held_steps[key].value
+
+    @property
+    def left_out(self) -> list[Finding]:
+        """The findings about the selected keys that the plan does not write."""
+        findings = []
+        if self.expired:
+            findings.append(Finding(id="leased-keys", remedy="--without-lease", facts={"count": len(self.expired)}))
+        for finding_id, keys in (("leases-held", self.leases.held), ("leases-run-out", self.leases.run_out)):
+            if keys:
+                facts = {"count": len(keys), "keys": describe_keys(sorted(keys))}
+                findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
+        findings += stranded_findings(self.objects.layout, self.objects.stranded)
+        for key, claim in self.objects.claim_owners.items():
+            findings.append(
+                Finding(id="owns-claim", about=shown_key(key), remedy="", facts={"claim": shown_key(claim)})
+            )
+        return findings
+
+    # ---- the writes
+
+    def stop(self) -> None:
+        """Make `write` fail as soon as its record is exact. It may be called in a signal handler."""
+        self._writer.is_stopping = True
+
+    async def write(self) -> None:
+        if not self.count:
+            return
+        writer, selection = self._writer, self._selection
+        await self._quota.require_room(self._put_sizes(), is_dry_run=False)
+        self._revision_before = (await LiveState.at(self._client, next(iter(self._held_steps or self._sizes)))).revision
+        await selection.before_writing()
+
+        for keys in self._key_pages(is_object=False):
+            await self._write_plain(keys)
+            await selection.after_page(writer, keys)
+        object_writer = ObjectWriter(writer, self.objects)
+        await object_writer.write(self._load)
+        for keys in self._key_pages(is_object=True):
+            await selection.after_page(writer, keys)
+        self.outcome.changed += await writer.write_singly(self._deleted_objects())
+
+        await selection.after_writing()
+        await object_writer.verify()
+
+    async def _write_plain(self, keys: Sequence[bytes]) -> None:
+        steps = await self._load(keys)
+        if len(steps) < len(keys):
+            self.outcome.changed += set(keys).difference(step.key for step in steps)
+        for batch in batches(steps, self._options.txn_ops):
+            self._writer.raise_if_stopping()
+            self.outcome.changed += await self._writer.write(batch)
+
+    async def _load(self, keys: Sequence[bytes]) -> list[KeyWrite]:
+        if isinstance(self._selection, PagedSelection):
+            return (await self._writes_of(self._selection.read_again(keys))).steps
+        return [self._held_steps[key] for key in keys]
+
+    def _key_pages(self, *, is_object: bool) -> Iterator[list[bytes]]:
+        """The keys of Kubernetes' objects or all others, in portions whose values fit into memory."""
+        directory = self.objects.layout.directory
+        if self._held_steps:
+            yield [key for key in self._held_steps if (directory(key) is not None) == is_object]
+            return
+        page, page_bytes = list[bytes](), 0
+        for key, size_bytes in self._sizes.items():
+            if (directory(key) is not None) == is_object:
+                page.append(key)
+                page_bytes += size_bytes
+            if len(page) >= _PAGE_KEYS or page_bytes >= _PAGE_BYTES:
+                yield page
+                page, page_bytes = [], 0
+        if page:
+            yield page
+
+    def _deleted_objects(self) -> list[KeyWrite]:
+        return [self._held_steps[key] for key in self.deleted if self.objects.layout.directory(key) is not None]
+
+    @property
+    def undo(self) -> UndoRange | None:
+        """None if nothing was written."""
+        outcome = self.outcome
+        if not outcome.may_have_written:
+            return None
+        keys = [*outcome.written, *(outcome.unconfirmed - outcome.written)]
+        name, is_prefix = common_start(keys), len(keys) > 1
+        if is_prefix:
+            name = max(name[: name.rfind(b"/") + 1], self._selection.prefix, key=len)
+        if outcome.unconfirmed:
+            return UndoRange(name=name, is_prefix=is_prefix, before=self._revision_before, until=None, is_exact=False)
+        first, last = min(outcome.revisions), max(outcome.revisions)
+        is_exact = not is_prefix or len(set(outcome.revisions)) == last - first + 1
+        return UndoRange(name=name, is_prefix=is_prefix, before=first - 1, until=last, is_exact=is_exact)
+
+
+def stranded_findings(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> Iterator[Finding]:
+    """For objects that are left out, each with the owner or claim that it lacks."""
+    for key, lacking in stranded.items():
+        if layout.directory(key) == VOLUMES:
+            name, claim = layout.place(key)[1], "/".join(layout.place(lacking))
+            yield Finding(id="volume-unclaimed", about=name, remedy="", facts={"claim": claim})
+        else:
+            yield Finding(id="object-left-out", about=shown_key(key), remedy="", facts={"lacks": shown_key(lacking)})
+
+
+def _age_s(state: State) -> float:
+    if isinstance(state, LiveState | FileState) and state.time_s is not None:
+        return age_since(state.time_s)
+    return UNDATED_AGE_S
+
+
+async def _in_pages(changes: AsyncIterable[Difference]) -> AsyncIterator[list[Difference]]:
+    page, page_bytes = [], 0
+    async for change in changes:
+        page.append(change)
+        page_bytes += len(change.old.value) if change.old else 0
+        if len(page) >= _PAGE_KEYS or page_bytes >= _PAGE_BYTES:
+            yield page
+            page, page_bytes = [], 0
+    yield page
+
+
+async def _each(changes: Sequence[Difference]) -> AsyncIterator[Difference]:
+    for change in changes:
+        yield change

@@ -1,0 +1,105 @@
+"""The keys that `rollback`, `restore --prefix` and the web UI choose. old_keys.py checks and writes them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from enum import Enum, auto
+
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.history import Difference, LiveState, State, differences
+from balsad.balsadm.history.deletion_log import DeletionLog
+from balsad.balsadm.history.objects import ROOT
+from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.operations.old_keys import Selection
+from balsad.client import Client
+from balsad.errors import PermissionDeniedError
+
+
+class Undone(Enum):
+    """Which changes a rollback undoes."""
+
+    ALL = auto()
+    ALL_BUT_CREATIONS = auto()
+    DELETIONS = auto()
+
+
+class Rollback(Selection):
+    """A key, or all keys below a prefix, as far as they differ from the cluster."""
+
+    def __init__(
+        self,
+        client: Client,
+        old: State,
+        name: bytes,
+        *,
+        is_prefix: bool,
+        undone: Undone = Undone.ALL,
+        until: State | None = None,
+    ) -> None:
+        """With `until`, only the changes up to that state are undone, and no key that was written since.
+
+        Raises Problem if that state is the earlier one.
+        """
+        if until is not None and until.revision < old.revision:
+            raise Problem("until-before-to", code=USAGE, until=until.revision, to=old.revision)
+        super().__init__(old, name)
+        self.is_prefix = is_prefix
+        self.newer: list[bytes] = []
+        """The keys that did not exist then, and stay because of `Undone.ALL_BUT_CREATIONS`."""
+        self.written_since: list[bytes] = []
+        """The keys that stay because of `until`."""
+        self._client = client
+        self._undone = undone
+        self._until = until
+
+    @property
+    def hints(self) -> list[Finding]:
+        """About keys that the operator probably wants too."""
+        namespace = re.fullmatch(f"{ROOT}/namespaces/([^/]+)", shown_key(self.prefix))
+        if self.is_prefix or namespace is None:
+            return []
+        remedy = balsadm("k8s undo", "namespace", namespace[1])
+        return [Finding(id="namespace-key-only", severity="info", about=namespace[1], remedy=remedy)]
+
+    async def differences(self) -> AsyncIterator[Difference]:
+        now = await LiveState.at(self._client, self.prefix)
+        changes = self._wanted(self._until or now)
+        async for change in changes if self._until is None else self._untouched(changes, self._until, now):
+            yield change
+
+    async def _wanted(self, later: State) -> AsyncIterator[Difference]:
+        async for change in differences(self.old, later, self.prefix if self.is_prefix else [self.prefix]):
+            if self._undone is Undone.ALL_BUT_CREATIONS and change.old is None:
+                self.newer.append(change.key)
+            elif self._undone is not Undone.DELETIONS or change.new is None:
+                yield change
+
+    async def _untouched(
+        self, changes: AsyncIterator[Difference], until: State, now: LiveState
+    ) -> AsyncIterator[Difference]:
+        """Yield the differences of the keys that the cluster still has as they were in the state `until`."""
+        if self.is_prefix:
+            revisions = await now.keys(self.prefix)
+        else:
+            revisions = {key: kv.mod_revision for key, kv in (await now.load([self.prefix])).items()}
+        absent = []
+        async for change in changes:
+            if revisions.get(change.key) != (change.new.mod_revision if change.new else None):
+                self.written_since.append(change.key)
+            elif change.new is None:
+                absent.append(change)
+            else:
+                yield change
+
+        # An absent key may have been created and deleted again. Only a user who may read all keys can see that.
+        log = DeletionLog(self._client, (change.key for change in absent), until.revision)
+        with suppress(PermissionDeniedError):
+            await log.catch_up()
+        self.written_since = sorted([*self.written_since, *log.deleted])
+        for change in absent:
+            if change.key not in log.deleted:
+                yield change
