@@ -1,0 +1,40 @@
+"""Real Patroni fails over, and etcd then goes back to before that, while the old primary lags."""
+
+import pytest
+
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.clients.patroni import PREFIX, ROOT_LOGIN, TTL_S, enable_passwords, patroni
+from tests.kit.hosts.recover_hosts import operated
+
+pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.soak]
+ROWS_OF_A_TTL = 5 * TTL_S
+"""Patroni has had several rounds in which to act on the old keys, once these rows are written."""
+
+
+@pytest.mark.parametrize("has_passwords", [False, True], ids=["open", "passwords"])
+def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, monkeypatch, has_passwords):
+    def run(*arguments):
+        done = balsadm(*arguments, "-w", "json", *(["--user", ROOT_LOGIN] if has_passwords else []))
+        # Patroni keeps rewriting its status, and a rollback skips a key that has changed since its plan.
+        skipped = done.json["result"].get("changed_meanwhile")
+        assert done.code == (4 if skipped else 0), done.out + done.error
+        return done.json["result"]
+
+    with operated(tmp_path, "3.5", monkeypatch) as cluster:
+        login = enable_passwords(cluster[0].client_url) if has_passwords else None
+        with patroni([host.client_url for host in cluster.hosts], login) as service, service.load() as load:
+            old = service.primary()
+            revision = run("ls", PREFIX)["revision"]
+            run("backup", "run", "--target", tmp_path / "backups")
+            new = service.fail_over()
+            service.stop_replication()
+            load.wait_for_rows()
+
+            for arguments in (
+                ("rollback", PREFIX, "--to", revision),
+                ("restore", "latest", "--target", tmp_path / "backups"),
+            ):
+                assert run(*arguments, "--yes")["leased"] >= 1
+                load.wait_for_rows(ROWS_OF_A_TTL)
+                load.assert_intact()
+                assert load.writers == [old.name, new.name], service.logs()
