@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
+from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.texts import Note
 
 _FIRST_SEGMENT: Final = re.compile(r".[^/]*/|.[^:._|#-]*[:._|#-]", re.DOTALL)
@@ -71,6 +72,11 @@ def describe_keys(keys: Iterable[bytes]) -> str:
     if others := sum(count for _, count in groups[_NAMED_MAX:]):
         parts.append(f"... ({others:,})")
     return ", ".join(parts)
+
+
+def name_keys(keys: Collection[bytes]) -> str:
+    """A few keys by their names, and more by their prefixes."""
+    return ", ".join(map(shown_key, sorted(keys))) if len(keys) <= _NAMED_MAX else describe_keys(sorted(keys))
 
 
 def _subdivide(prefix: str, names: Iterable[str]) -> Counter[str] | None:

@@ -23,7 +23,7 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.history import Difference, FileState, LiveState, State
-from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
 from balsad.balsadm.history.lease_check import LeaseCheck
 from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_since
@@ -226,7 +226,7 @@ class OldKeys:
             findings.append(Finding(id="leased-keys", remedy="--without-lease", facts={"count": len(self.expired)}))
         for finding_id, keys in (("leases-held", self.leases.held), ("leases-run-out", self.leases.run_out)):
             if keys:
-                facts = {"count": len(keys), "keys": describe_keys(sorted(keys))}
+                facts = {"count": len(keys), "keys": name_keys(keys)}
                 findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
         findings += stranded_findings(self.objects.layout, self.objects.stranded)
         for key, claim in self.objects.claim_owners.items():

@@ -15,7 +15,7 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.history import Difference, LiveState, State
-from balsad.balsadm.history.key_groups import describe_keys
+from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_findings
@@ -97,7 +97,7 @@ async def _plan(visit: Visit) -> Page:
     keys = await OldKeys.plan(visit.client, selection, WriteOptions(), read_quota)
     notes = [*opened.notes, *selection.notes]
     if kept := selection.written_since:
-        notes.append(Note("keys.written-since", {"count": len(kept), "keys": describe_keys(kept)}))
+        notes.append(Note("keys.written-since", {"count": len(kept), "keys": name_keys(kept)}))
     if keys.objects.unchecked_count:
         notes.append(Note("objects.unchecked", {"count": keys.objects.unchecked_count}))
     findings = [*selection.hints, *keys.left_out, *keys.warnings]
@@ -246,7 +246,7 @@ def _result(texts: Texts, shown: Shown, keys: OldKeys, failure: Problem | None) 
         counts = {"count": grouped(len(outcome.written)), "all": grouped(keys.count)}
         body = [notice(texts("ui.rollback.cut-off", **counts), "warn"), _problem(texts, failure)]
     if outcome.unconfirmed:
-        unconfirmed = describe_keys(sorted(outcome.unconfirmed))
+        unconfirmed = name_keys(outcome.unconfirmed)
         body.append(notice(texts("keys.unconfirmed", count=len(outcome.unconfirmed), keys=unconfirmed), "warn"))
     body += _findings(
         texts,

@@ -16,7 +16,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history import LiveState
 from balsad.balsadm.history.changes import PART_KEYS
 from balsad.balsadm.history.file import reading
-from balsad.balsadm.history.key_groups import KeyTally, describe_keys
+from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.lease_rule import LeaseVerdict, judge_lease
 from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.output.report import Detail, Indented
@@ -81,7 +81,7 @@ class OldLeases:
             return
         present = self._present_leases(sorted(self._renewed)) or {}
         if moved := [key for key, lease in present.items() if lease != self._renewed[key]]:
-            raise Problem("lock-changed-hands", code=REFUSED, keys=describe_keys(moved))
+            raise Problem("lock-changed-hands", code=REFUSED, keys=name_keys(moved))
 
     def _present_leases(self, keys: Sequence[bytes]) -> dict[bytes, int] | None:
         """The leases that these keys have in the cluster. None if it is down, or this user may not read them."""
@@ -99,7 +99,7 @@ class OldLeases:
         output.add_cost(Note("leases.left-out", {}))
         for verdict, keys in left_out.items():
             if keys:
-                output.add_cost(Indented(Note(_REASONS[verdict], KeyTally.of(keys).fields)))
+                output.add_cost(Indented(Note(_REASONS[verdict], {"count": len(keys), "prefixes": name_keys(keys)})))
                 output.add_cost(*(Detail(Indented(Indented(shown_key(key)))) for key in keys))
 
 
