@@ -149,7 +149,7 @@ def new_address():
 def running_api_server():
     """The kubelet waits for the API server, which waits for etcd. Only a restart of the kubelet would end that."""
     kubelet = shell("pidof kubelet").stdout
-    assert shell("balsadm recover reset --yes").returncode == 0
+    assert shell("balsadm restart --yes").returncode == 0
     assert shell("pidof kubelet").stdout == kubelet
     follow_advice()
 

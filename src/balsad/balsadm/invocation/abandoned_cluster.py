@@ -36,7 +36,8 @@ def with_abandoned_cluster(connection: Connection, console: Console) -> Connecti
     listed = [url for report in reports for member in report.members for url in member.clientURLs[:1]]
     found = _on_other_hosts([*(report.endpoint for report in reports), *listed], own_url)
     leads = tuple(url for url in dict.fromkeys([*detected.initial_endpoints, *found]) if url not in others)
-    connection = replace(connection, detected=replace(detected, initial_endpoints=leads))
+    load_balancer = "" if reports else detected.load_balancer
+    connection = replace(connection, detected=replace(detected, initial_endpoints=leads, load_balancer=load_balancer))
     if not any(_prevails(report, own, detected) for report in reports):
         return connection
     # The first member of a cluster gets the same IDs when it starts empty, so the order of the endpoints must decide.

@@ -9,11 +9,13 @@ Whatever flags, ETCDCTL_* or the cluster file set stays as it is. No member need
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -103,6 +105,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         has_data=os.path.isdir(f"{first.server.data_dir}/member"),
         is_running=first.is_running,
         stored_members=stored,
+        load_balancer=_load_balancer(first.server) if len(stored) <= 1 else "",
         stored_revision=_stored_revision(first.server) if len(stored) == 1 else None,
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),
         initial_endpoints=tuple(url for url in initial if url not in endpoints),
@@ -129,6 +132,19 @@ def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:
     from balsad.balsadm.survey.member_files.positions import read_stored_members
 
     return read_stored_members(server.data_dir)
+
+
+def _load_balancer(server: EtcdServer) -> str:
+    """The address in admin.conf, unless it is the control plane's own. kubeadm can then join further ones."""
+    if not server.manifest:
+        return ""
+    with suppress(OSError, ValueError):
+        kubeconfig = Path(server.manifest).parent.with_name("admin.conf").read_text()
+        if match := re.search(r"server: https://(\S+)", kubeconfig):
+            host = hostname_of(match[1])
+            if not is_loopback(host) and host not in map(hostname_of, server.peer_urls):
+                return match[1]
+    return ""
 
 
 def _stored_revision(server: EtcdServer) -> int | None:

@@ -23,6 +23,7 @@ from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
+from balsad.balsadm.doctor.control_plane.empty_store import find_empty_store
 from balsad.balsadm.doctor.health import Examination, examine
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
@@ -139,7 +140,8 @@ class Recovery:
         self.output.result["situation"] = situation.id.value
         if situation.id is SituationId.HEALTHY and self.session.connection.statefulset is None:
             urls = [url for member in report.facts.members for url in member.client_urls]
-            report = replace(report, findings=[*report.findings, *check_control_plane(self.output, urls)])
+            found = find_empty_store(self.session, report.facts) or check_control_plane(self.output, urls)
+            report = replace(report, findings=[*report.findings, *found])
         self.dialog.conclude(report, has_changed=bool(self.steps))
         if self.answers.source and not self.has_used_source:
             unused = Problem("source-unused", code=REFUSED, source=self.answers.source)

@@ -45,6 +45,7 @@ def initial_facts(sources: Sources) -> Facts:
     repair, unread = find_open_repair(connection.title, connection.local_peer_urls)
     return Facts(
         local_obstacle=sources.output.text(f"problem.{obstacle.id}", **obstacle.facts) if obstacle else "",
+        load_balancer=connection.detected.load_balancer if connection.detected else "",
         now=time.time(),
         title=connection.label,
         recorded_id=sources.session.recorded_id,

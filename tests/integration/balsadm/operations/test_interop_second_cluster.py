@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from balsad.balsadm.texts import Texts
 from tests.kit import judges
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
@@ -43,3 +44,19 @@ def test_a_restore_asks_the_members_that_only_its_snapshot_lists(tmp_path, monke
         second.kill()
         code, output = restore()
         assert (code, output["result"]["lost_writes"]["state"]) == (0, "unknown"), output
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_repair_of_a_split_member_names_its_clients(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as cluster:
+        first, second, third = cluster.hosts
+        cluster.initial = f"{third.name}={third.peer_url}"
+        cluster.begin_anew("--initial-cluster-token=empty", hosts=[third])
+        cluster.wait(first, second)
+
+        with third.ended():
+            result = balsadm("recover", "member", third.name, "--yes")
+
+        assert result.code == 0, result.error
+        assert Texts("en")("clients.restart", member=third.name) in result.out

@@ -15,11 +15,13 @@ from balsad.balsadm.cluster.verdict import Contact, Health, Probe, Progress, Rea
 from balsad.balsadm.commands import make_root
 from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.readings.copies import CopyKind
 from balsad.balsadm.survey.readings.host import DataState, Obstacle, Rival
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
+from balsad.balsadm.survey.table.best_source import ON_OTHER_CONTROL_PLANE
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.situation import Question, SituationId
@@ -102,6 +104,27 @@ def test_single_objects_are_offered_instead_of_a_merge_of_kubernetes_data():
         ],
         "objects.changed": [decode_advice("balsadm rollback /registry/deployments/default/web --to /saved.db")],
     }
+
+
+def test_the_objects_of_an_emptied_control_plane_are_no_versions_of_the_clusters():
+    system, default = b"/registry/namespaces/kube-system", b"/registry/namespaces/default"
+    cluster = History().write({default: b"first"}).write({system: b"first"})
+    emptied = (
+        History().write({system: b"again"}).write({default: b"again"}).write({b"/registry/secrets/default/a": b""})
+    )
+
+    objects = find_lost_objects(compare(cluster.keys(), emptied.keys()))
+
+    assert (objects.missing, objects.changed) == (("/registry/secrets/default/a",), ())
+
+
+def test_a_control_plane_that_knows_no_other_member_asks_for_another_host():
+    host = replace(STATES["damaged"][1], revision=1, lacks_log=True)
+
+    situation = situations(with_last(survey("damaged", load_balancer="k8s.example:6443"), host=host))[0]
+
+    assert (situation.command, situation.question) == (ON_OTHER_CONTROL_PLANE, Question.NONE)
+    assert str(situation.otherwise) == "balsadm recover --from FILE"
 
 
 @pytest.mark.parametrize("is_marked", [True, False], ids=["merged", "given up by a rebuild"])

@@ -22,6 +22,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, UnitMasked
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.placement import is_retired
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
 from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
@@ -45,7 +46,7 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
     host = lead.host
     label = f"{host.name} ({host.place})"
     if not has_readable_files(lead):
-        if lead.problem is not None and not _shows_server_is_gone(lead.problem):
+        if lead.problem is not None and not (_shows_server_is_gone(lead.problem) or _was_replaced(context.facts, lead)):
             context.report_failure(label, lead.problem)
         return LeadResult()
     with context.skipping(label):  # a failed read ends the block, and is recorded for the report
@@ -67,6 +68,12 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
 def _shows_server_is_gone(problem: Problem) -> bool:
     """Whether the host was searched, and has no such server. That is normal after a removal, and is not reported."""
     return isinstance(problem, NotInstalled | OnlyOtherMembers | NotOnLoopback) and not isinstance(problem, UnitMasked)
+
+
+def _was_replaced(facts: Facts, lead: Installation) -> bool:
+    """Whether a lost host has a successor with its name. `initial-cluster` keeps the old address for good."""
+    is_lost = isinstance(lead.problem, HostUnreachable) and lead.problem.may_be_lost
+    return is_lost and any(member.name == lead.name and member.health.is_serving for member in facts.members)
 
 
 def _has_client_url_of_member(facts: Facts, lead: Installation) -> bool:

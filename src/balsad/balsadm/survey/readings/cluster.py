@@ -273,6 +273,8 @@ class Facts:
     """
     has_errors: bool = False
     """Whether a check has found an error."""
+    load_balancer: str = ""
+    """Set if this machine is a control plane behind a load balancer, and no history names the other members."""
     local_obstacle: str = ""
     """Why the unit of this machine's member cannot start, if it has no settings from which to find the cluster."""
     refused_access: Refusal | None = None

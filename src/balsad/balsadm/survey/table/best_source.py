@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
@@ -36,6 +37,8 @@ from balsad.balsadm.survey.table.situation import (
     repaired_by,
 )
 from balsad.balsadm.survey.table.source_candidates import is_survivor, ranked_sources
+
+ON_OTHER_CONTROL_PLANE: Final = "ssh -t OTHER-CONTROL-PLANE sudo balsadm recover"
 
 
 def named_source(case: Case) -> Iterator[Situation]:
@@ -99,10 +102,15 @@ def _from_other_copy(case: Case, best: DataCopy) -> Situation:
 
 
 def ask_for_file(case: Case) -> Situation:
+    command = recover_with("--from", "FILE", *gone_flag(case.lost))
+    if balancer := case.facts.load_balancer:  # other control planes may have the data
+        facts = {"variant": "control-plane", "balancer": balancer}
+        return Situation(
+            SituationId.NO_DATA, names_of(case.facts.members), ON_OTHER_CONTROL_PLANE, command, facts=facts
+        )
     # Settings lack the members that were added later, and one of those may have the data.
     is_from_settings = not any(member.has_id for member in case.facts.members)
     otherwise = recover_with("--endpoints", "URL") if is_from_settings else ""
-    command = recover_with("--from", "FILE", *gone_flag(case.lost))
     return Situation(SituationId.NO_DATA, command=command, otherwise=otherwise, question=Question.SOURCE)
 
 

@@ -36,7 +36,9 @@ def unformed(case: Case) -> Iterator[Situation]:
     members = case.facts.members
     restore = ask_for_file(case)
     has_tried = any(member.host.has_failed or member.host.has_only_bootstrap_data for member in members)
-    if has_tried and case.facts.may_be_new:
+    if case.facts.load_balancer:
+        yield restore
+    elif has_tried and case.facts.may_be_new:
         yield replace(_wrong_settings(members) or _missing_contact(members), otherwise=restore.command)
     else:
         yield restore.with_facts(empty_start=_start(members))

@@ -23,7 +23,7 @@ restart_control_plane() {
     for pid in $pids; do
         while grep -qs . "/proc/$pid/cmdline"; do sleep 0.1; done
     done
-    if [ -d /run/systemd/system ]; then systemctl restart kubelet; else rc-service kubelet restart; fi
+    if command -v systemctl > /dev/null; then systemctl restart kubelet; else rc-service kubelet restart; fi
 }
 
 api_flag() { sed -n "s/^[^#]*--$1=\([^\"', ]*\).*/\1/p" "$api_manifest" | tail -n 1; }

@@ -1,0 +1,25 @@
+"""The hosts that connect to a peer port, from the kernel's table of connections."""
+
+import sys
+from ipaddress import ip_address
+
+import pytest
+
+from balsad.balsadm.survey.member_search.callers import remote_addresses
+
+
+def as_in_table(address, port):
+    packed = ip_address(address).packed
+    words = (int.from_bytes(packed[start : start + 4], sys.byteorder) for start in range(0, len(packed), 4))
+    return "".join(f"{word:08X}" for word in words) + f":{port:04X}"
+
+
+@pytest.mark.parametrize(
+    ("own", "caller", "expected"),
+    [("10.0.0.1", "10.0.0.2", "10.0.0.2"), ("fd00::1", "fd00::2", "fd00::2"), ("::", "::ffff:10.0.0.2", "10.0.0.2")],
+)
+def test_only_incoming_connections_count(own, caller, expected):
+    incoming = f"0: {as_in_table(own, 2380)} {as_in_table(caller, 50000)} 01"
+    outgoing = f"1: {as_in_table(own, 50001)} {as_in_table(caller, 2380)} 01"
+
+    assert list(remote_addresses(f"sl local_address rem_address st\n{incoming}\n{outgoing}\n", 2380)) == [expected]
