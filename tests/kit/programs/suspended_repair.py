@@ -1,4 +1,7 @@
-"""`python -m tests.kit.programs.suspended_repair STEP ARGUMENTS...`: balsadm, suspended after the step with this ID."""
+"""`python -m tests.kit.programs.suspended_repair STEP ARGUMENTS...`: balsadm, suspended after the step with this ID.
+
+With `STEP=begun`, it is suspended once that step has passed its checks, and before it acts.
+"""
 
 import signal
 import sys
@@ -11,7 +14,7 @@ write = Journal.write
 
 def write_and_suspend(journal, step, state, **facts):
     write(journal, step, state, **facts)
-    if (step, state) == (sys.argv[1], "done"):
+    if sys.argv[1] == f"{step}={state}" or (step, state) == (sys.argv[1], "done"):
         signal.raise_signal(signal.SIGSTOP)
 
 

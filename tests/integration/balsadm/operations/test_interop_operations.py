@@ -197,6 +197,26 @@ def test_a_suspended_restore_continues_only_if_no_other_operation_has_run(single
         assert bool(client.kv.get("later").kvs) == is_overtaken
 
 
+def test_a_suspended_repair_does_not_stop_the_member_that_another_has_repaired(cluster):
+    """As when a guard freezes with its command. Meanwhile the quorum has come to depend on that member."""
+    cluster[2].kill()
+    cluster.wait(cluster[0], cluster[1])
+    program = [sys.executable, "-m", "tests.kit.programs.suspended_repair", "stop-member=begun"]
+    with subprocess.Popen(
+        [*program, "recover", "member", "m3", "--yes", "-w", "json"], stdout=subprocess.PIPE
+    ) as repair:
+        os.waitpid(repair.pid, os.WUNTRACED)
+        try:
+            run_elsewhere(cluster, "recover member m3")
+            cluster[0].kill()
+        finally:
+            repair.send_signal(signal.SIGCONT)
+        report = json.load(repair.stdout)
+
+    assert (report["code"], report["next"]) == (4, ["balsadm recover abandon"])
+    cluster.wait(cluster[1], cluster[2])
+
+
 def test_a_lock_that_lasts_an_hour_is_refused_instead_of_awaited(single):
     with client_of(single[0]) as client:
         client.lease.grant(3600, LOCK_ID)

@@ -21,6 +21,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Protocol
 
@@ -123,6 +124,23 @@ class ClusterLock:
         if self._claim is not None:
             self._claim.close(has_succeeded=has_succeeded)
         on_all(releases, attempt_release)
+
+
+@dataclass(frozen=True, slots=True)
+class GuardedClaim:
+    """The claim that the steps get. Each announces a restart just before it stops a member, and that checks the lock.
+
+    The check before the step is not enough: the quorum gate and the target can take long, or the process is suspended.
+    """
+
+    claim: TargetClaim
+    lock: ClusterLock
+
+    def restarting(self, member: str, duration_s: float = 600.0, *, outage: bool = False) -> None:
+        """Raises LockedError."""
+        self.lock.require_held()  # first, so that it writes nothing into the window of its successor
+        self.claim.restarting(member, duration_s, outage=outage)
+        self.lock.require_held()
 
 
 def attempt_release(release: Callable[[], None]) -> None:

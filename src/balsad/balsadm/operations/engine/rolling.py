@@ -225,6 +225,7 @@ class RollingOperation(Operation[P]):
         runtime.claim.restarting(name, duration_s=2 * change.timeout_s + 300, outage=not _survives_restart(members))
         if any(member.name == name and member.role == "leader" for member in members):
             transfer_leadership(self.cluster, name, preferred=finished)
+            runtime.refuse_overtaken()
         self.journal.write(step_id, "begun", **{_RESTARTING: step_id})
         try:
             self._reconfigure(change)

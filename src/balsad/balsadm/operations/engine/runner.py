@@ -339,7 +339,7 @@ class Runner:
         operation.runtime = Runtime(
             session=self.session,
             output=output,
-            claim=claim,
+            claim=lock.GuardedClaim(claim, cluster_lock),
             baseline=baseline,
             pass_gate=pass_gate,
             refuse_overtaken=cluster_lock.refuse_overtaken,

@@ -35,7 +35,7 @@ from balsad.balsadm.operations.engine.data_gate import DataGate, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
 from balsad.balsadm.operations.engine.intent import Baseline, Intent
-from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.operations.engine.lock import GuardedClaim
 from balsad.balsadm.output.report import Item, NextStep
 from balsad.balsadm.output.reporter import Reporter
 
@@ -106,7 +106,7 @@ class Runtime:
 
     session: ClusterSession
     output: Reporter
-    claim: TargetClaim
+    claim: GuardedClaim
     baseline: Baseline
     pass_gate: Callable[[Disruption], list[MemberStatus]]
     """For a step that disrupts several members in turn. A refusal ends the operation."""
