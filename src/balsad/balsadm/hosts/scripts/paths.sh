@@ -21,5 +21,11 @@ resolve_path() {
 # Creates a private directory. Its missing parents can be entered by all.
 make_private() {
     resolve_path "$1" || { echo "$1 is a loop of links" >&2; exit 1; }
-    if [ ! -d "$1" ]; then (umask 022; mkdir -m 700 -p "$resolved"); fi
+    if [ -d "$1" ]; then return; fi
+    (umask 022; mkdir -m 700 -p "$resolved") || return
+    # Under SELinux, it has inherited its parent's label. Only the new directories are relabelled.
+    if command -v restorecon > /dev/null; then
+        missing=${missing#/}
+        restorecon -R "${nearest%/}/${missing%%/*}" 2> /dev/null || :
+    fi
 }

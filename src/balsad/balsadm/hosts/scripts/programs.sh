@@ -63,4 +63,6 @@ install_program() {
     "$new/etcd" --version > /dev/null
     sync
     mv "$new" "$1"
+    # Under SELinux, systemd runs a program by its label. The policy gives `bin_t` only to paths with a `bin` directory.
+    if command -v restorecon > /dev/null; then restorecon -R "$1" 2> /dev/null || :; fi
 }

@@ -31,7 +31,10 @@ receive_db() {
     part="$work/db.$1"
     : > "$part"
     # The disk writes while the rest arrives, and a member that runs on it is spared one long flush.
-    (while sleep 1 && [ -e "$part.open" ] && kill -0 $$; do sync "$part"; done) < /dev/null > /dev/null 2>&1 &
+    # A `sync` that ignores its argument, as before coreutils 8.24, would flush every disk each second.
+    if sync --help 2>&1 | grep -q FILE; then
+        (while sleep 1 && [ -e "$part.open" ] && kill -0 $$; do sync "$part"; done) < /dev/null > /dev/null 2>&1 &
+    fi
     : > "$part.open"
     cat > "$part" || { discard_staged; return 1; }
     rm "$part.open"
