@@ -25,6 +25,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.continuous import ContinuousBackup
 from balsad.balsadm.invocation.presence import can_test_restores
 from balsad.balsadm.invocation.subcommand import CONNECTION, run_backup
+from balsad.balsadm.texts.message import statement_of
 
 _RESTORE_TEST_S: Final = 86400.0
 _RESTORE_TEST_RETRY_S: Final = 3600.0
@@ -122,7 +123,7 @@ class Backups:
         failure = self._continuous.failure(min(behind_s, _FAILURE_S))
         if failure is not None or now - self._current_at >= behind_s:
             failure = failure or self._continuous.failure()
-            reason = problem_text(texts, failure) if failure else "-"
+            reason = statement_of(problem_text(texts, failure)) if failure else "-"  # the alert has its own remedy
             text = texts("finding.guard-follow", since=format_local_time(self._current_at), reason=reason)
             alerts.append(
                 Alert(

@@ -21,6 +21,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.texts.message import statement_of
 
 
 class Presence:
@@ -70,9 +71,8 @@ class Presence:
                 remove_guard(target, cluster, record, record.time)
                 return
             if error is not None:
-                record = replace(
-                    record, error_id=error.id, error=redact(context.text(f"problem.{error.id}", **error.facts))
-                )
+                reason = statement_of(context.text(f"problem.{error.id}", **error.facts))  # the finding has the advice
+                record = replace(record, error_id=error.id, error=redact(reason))
             writer, generations = self._writers.setdefault(
                 target.url, (RecordWriter(cluster, record.id), GenerationReader(cluster))
             )

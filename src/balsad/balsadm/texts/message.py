@@ -44,6 +44,8 @@ def write_message(template: str, facts: Mapping[str, object], fill: Callable[[st
     """Fill a template. The result is a `Message` if the template or one of the facts has parts."""
     if template == "{text}" and isinstance(passed_on := facts["text"], Message):
         return passed_on
+    if _ADVICE_MARK in template:  # a quoted message's advice would run into this one's
+        facts = {name: fact.statement if isinstance(fact, Message) else fact for name, fact in facts.items()}
     text = fill(without_marks(template), facts)
     quoted = {name: fact.for_terminal for name, fact in facts.items() if isinstance(fact, Message)}
     on_own_lines = _COMMAND_START.sub(rf"\n{COMMAND_INDENT}\1", template.replace(_ADVICE_MARK, ""))
