@@ -18,6 +18,7 @@ from balsad.balsadm.survey.readings.host import (
     HostAccess,
     HostEvidence,
     Obstacle,
+    RejectedClients,
     Restarts,
     Rival,
 )
@@ -212,6 +213,11 @@ EXAMPLES = [
     (
         with_last(THREE, host=replace(RUNS, restarts=Restarts(cause="killed", log_command="show log"))),
         "restarting",
+        "show log",
+    ),
+    (
+        with_last(THREE, host=replace(RUNS, rejected_clients=RejectedClients(cause="expired", command="show log"))),
+        "clients-rejected",
         "show log",
     ),
     (survey("forming", "new", "new"), "unformed", BOOTSTRAP.start_command),

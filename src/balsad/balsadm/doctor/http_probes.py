@@ -124,6 +124,7 @@ def _parse_certificate(about: str, data: bytes, host: str = "") -> CertificateFa
     return CertificateFacts(
         about=about,
         expires_at=certificate.not_valid_after_utc.timestamp(),
+        starts_at=certificate.not_valid_before_utc.timestamp(),
         names=tuple(name for _, name in names),
         host=host,
         issuer=certificate.issuer.rfc4514_string(),

@@ -7,7 +7,9 @@ All functions raise Problem.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -52,6 +54,25 @@ def run_with_input(machine: Machine, command: str, data: bytes) -> str:
 
 def exists(machine: Machine, path: str) -> bool:
     return bool(machine.run(_SCRIPT.call("check", "-e", path)))
+
+
+@dataclass(frozen=True, slots=True)
+class HostClock:
+    now: float
+    zone: str
+    """Its offset from UTC, such as +0800."""
+    changed_at: float | None = None
+    """When a file was last changed, by that clock; None if there is no such file."""
+
+    @classmethod
+    def of_this_machine(cls) -> HostClock:
+        return cls(time.time(), "Z")
+
+
+def read_clock(machine: Machine, path: str) -> HostClock:
+    """Read a host's time, and that of the last change of one of its files."""
+    now, zone, *changed = machine.run(_SCRIPT.call("read_clock", path)).split()
+    return HostClock(float(now), zone, float(changed[0]) if changed else None)
 
 
 def existing_files(machine: Machine, paths: Sequence[str]) -> list[str]:

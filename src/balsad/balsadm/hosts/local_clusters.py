@@ -48,9 +48,7 @@ class InstalledMember:
 
     @property
     def initial_peers(self) -> list[tuple[str, str]]:
-        """The names and peer URLs in its `initial-cluster`."""
-        pairs = (item.strip().partition("=") for item in self.server.flags.get("initial-cluster", "").split(","))
-        return [(name, url) for name, _, url in pairs if url]
+        return self.server.initial_peers
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import re
+import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -60,6 +63,18 @@ def count_sockets(machine: Machine, pid: str) -> tuple[int, int]:
     """The sockets of a process, and its limit of open files; 0 for an unknown one. Raises Problem."""
     count, _, limit = machine.run(_SCRIPT.call("count_sockets", pid)).partition("\n")
     return int(count), int(limit) if limit.isdecimal() else 0
+
+
+def count_clients(machine: Machine, pid: str, ports: Sequence[int]) -> Counter[str]:
+    """Count the open connections to these ports of a process, by the client's address. Raises Problem."""
+    output = machine.run(_SCRIPT.call("count_clients", pid, "|".join(f"{port:04X}" for port in ports)))
+    counts: Counter[str] = Counter()
+    for count, digits in re.findall(r"(?m)^(\d+) ([0-9A-F]{8}|[0-9A-F]{32})$", output):
+        # /proc prints each 32-bit word in the host's byte order.
+        packed = b"".join(int(word, 16).to_bytes(4, sys.byteorder) for word in re.findall(".{8}", digits))
+        address = ipaddress.ip_address(packed)
+        counts[str(getattr(address, "ipv4_mapped", None) or address)] += int(count)
+    return counts
 
 
 def has_connections(machine: Machine, pid: str, ports: Sequence[int]) -> bool | None:

@@ -34,6 +34,7 @@ _SCRIPT: Final = (
     + load_script(__name__, "stored_copies.sh")
     + load_script(__name__, "found_files.sh")
 )
+TEMPORARY_DIRECTORIES: Final = ("/tmp", "/var/tmp")
 _PLACE_S: Final = 12
 """The time for the names in a place. The contents get twice as long."""
 _CALL_MARGIN_S: Final = 10
@@ -104,8 +105,9 @@ class _Record(NamedTuple):
 _Records = dict[str, list[_Record]]
 
 
-def list_copies(host: MemberHost) -> HostListing:
-    listed = _run(host, _PLACE_S, "list_copies")
+def list_copies(host: MemberHost, *, with_temporary_files: bool = False) -> HostListing:
+    """Search the usual places. Any user can put a file into `TEMPORARY_DIRECTORIES`, so those need a reason."""
+    listed = _run(host, _PLACE_S, "list_copies", *(TEMPORARY_DIRECTORIES if with_temporary_files else ()))
     began_at = float(max((record.first for record in listed["began"]), default=0))
     oldest_at = min((float(record.first) for record in listed["own"]), default=None)
     directories = [replace(db, path=db.path.rpartition("/snap")[0]) for db in _files(listed["directory"])]

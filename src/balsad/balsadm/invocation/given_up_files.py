@@ -8,7 +8,7 @@ from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.loss_report import ways_back
 from balsad.balsadm.output.report import NextStep, Report
-from balsad.balsadm.survey.readings.copies import DataCopy
+from balsad.balsadm.survey.readings.copies import DataCopy, with_distinct_keys
 from balsad.balsadm.texts import Note
 
 
@@ -23,7 +23,7 @@ def cost_of_giving_up(files: Sequence[DataCopy]) -> Report:
 def ways_to_merge(files: Sequence[DataCopy]) -> Report:
     """Say how to get those keys back after the repair."""
     steps: list[NextStep] = []
-    for copy in _with_lost_keys(files):
+    for copy in with_distinct_keys(_with_lost_keys(files)):
         assert copy.comparison is not None, "it has own keys"
         can_be_merged = copy.comparison.common is not None and copy.is_trusted
         objects = find_lost_objects(copy.comparison)

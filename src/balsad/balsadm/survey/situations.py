@@ -259,6 +259,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             "A serving member has died repeatedly within an hour, or its unit never finishes starting",
             "Correct the cause, and restart it",
         ),
+        TableRule(
+            members.rejected_clients,
+            (Id.CLIENTS_REJECTED,),
+            "A serving member keeps rejecting expired client certificates, or is out of file descriptors",
+            "Renew them, or stop the client that it names",
+        ),
     ),
     Stage.LAST: (
         TableRule(

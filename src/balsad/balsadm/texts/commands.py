@@ -34,6 +34,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
                 "data-off-volume",
                 "parent-denied",
                 "file-denied",
+                "files-missing",
                 "config-file-missing",
                 "config-file-unparsable",
             ),

@@ -89,8 +89,39 @@ def test_a_path_is_tested_through_its_parents_with_the_groups_of_the_unit(path: 
     sh("mkdir -p '/srv/closed/a b/data' && chgrp daemon /srv/closed && chmod 750 /srv/closed")
     sh("ln -sfn '/srv/closed/a b/data' /srv/link")
 
-    assert supervisor_of(HOST).denied_path([path]) == (None if lines else "/srv/closed")
+    assert supervisor_of(HOST).denied_paths([path]) == ({} if lines else {"/srv/closed": "directory"})
     assert restarts() == bool(lines)
+
+
+def test_all_unreadable_files_are_named_even_behind_a_closed_directory() -> None:
+    install({UNIT: f"{SERVICE}User=nobody\n"})
+    sh("mkdir -p /srv/pki/peer && cd /srv/pki && touch ca 'a key' peer/key && chmod 600 'a key' && chmod 0 peer/key")
+    sh("chmod 644 /srv/pki/ca && chmod 700 /srv/pki /srv/pki/peer")
+
+    denied = supervisor_of(HOST).denied_paths(["/srv/pki/ca", "/srv/pki/a key", "/srv/pki/peer/key"])
+
+    directories = dict.fromkeys(("/srv/pki", "/srv/pki/peer"), "directory")
+    assert denied == {"/srv/pki/a key": "owner", "/srv/pki/peer/key": "mode", **directories}
+
+
+@pytest.mark.parametrize(
+    ("lines", "cause", "path"),
+    [
+        ("WorkingDirectory=/srv/gone", "no-directory", "/srv/gone"),
+        ("WorkingDirectory=/srv/gone\nExecStartPre=/bin/true", "no-directory", "/srv/gone"),
+        ("ExecStart=\nExecStart=/srv/gone", "no-program", "/srv/gone"),
+        ("ExecStart=\nExecStart=/etc/passwd", "not-executable", "/etc/passwd"),
+        ("ExecStart=\nExecStart=/srv/start", "no-interpreter", "/bin/sh^M"),
+    ],
+)
+def test_the_path_behind_an_exit_code_of_systemd_is_named(lines: str, cause: str, path: str) -> None:
+    install({UNIT: f"{SERVICE}{lines}\n"})
+    sh(r"printf '#!/bin/sh\r\n' > /srv/start && chmod +x /srv/start")
+    assert not restarts()
+
+    fault = supervisor_of(HOST).state().start_fault
+
+    assert (fault.cause, fault.path) == (cause, path)
 
 
 def test_a_unit_that_never_finishes_starting_is_reported() -> None:

@@ -13,6 +13,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.data_dir import db_of_data_dir
+from balsad.balsadm.hosts import stored_copies
 from balsad.balsadm.hosts.data_origin import read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import SkipReason, StoredFile, fetched, list_copies, select_files
@@ -207,6 +208,21 @@ def test_the_search_covers_kubeadm_mounts_roots_home_and_only_trusted_jobs(site,
         "/var/backups/nas/db",
         "/var/backups/nas/member",
     }
+
+
+def test_temporary_directories_are_searched_only_on_request(site, tmp_path, monkeypatch):
+    (temporary := tmp_path / "elsewhere/tmp").mkdir(parents=True)
+    monkeypatch.setattr(stored_copies, "TEMPORARY_DIRECTORIES", (str(temporary),))
+    for name, mode in (("before", 0o600), ("planted", 0o666)):
+        Path(shutil.copy(tmp_path / "db", temporary / name)).chmod(mode)
+    (temporary / "odd\nname").write_bytes(bytes(20_000))
+    host = MemberHost(name="m1", data_dir=str(site / "live"))
+
+    listing = list_copies(host, with_temporary_files=True)
+
+    assert by_name(temporary, listing.snapshots, "is_trusted") == {"before": True, "planted": False}
+    assert by_name(temporary, listing.skipped, "reason") == {}
+    assert by_name(temporary, list_copies(host).snapshots, "is_trusted") == {}
 
 
 def test_data_that_is_moved_back_keeps_its_age_and_shows_a_new_start(site):

@@ -2,6 +2,7 @@
 
 import io
 import os
+import shlex
 import shutil
 import time
 from contextlib import closing
@@ -252,8 +253,9 @@ def test_a_key_that_is_only_in_the_wal_of_a_replaced_directory_is_found_and_merg
             client.kv.compact(revisions[-1], physical=True)
 
             assert balsadm("recover", "--yes").code == 1
-            assert "/lost" in balsadm("diff", "/", "--from", old).out
-            assert balsadm("restore", old, "--merge", "--yes").code == 0
+            listing = balsadm("diff", "/", "--from", old).out.splitlines()
+            assert ["only", "in", "the", "copy", "/lost"] in [line.split() for line in listing]
+            assert balsadm(*shlex.split(listing[-1])[1:], "--yes").code == 0  # the way back
             assert "/lost" in stored(client)
             assert balsadm("recover", "--yes").code == 0
 

@@ -17,7 +17,9 @@ from balsad.balsadm.invocation.repairs.damaged_data import describe_salvage
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
+from balsad.balsadm.survey.readings.cluster import Unread
 from balsad.balsadm.survey.readings.copies import CopyKind, Relation
+from balsad.balsadm.survey.readings.host import RejectedClients
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -257,3 +259,28 @@ def test_declining_a_possible_loss_claims_no_loss(screen):
 def test_a_new_cluster_id_is_named_before_a_merge(screen, flag):
     facts = replace(set_back(scenes.shop()), recorded_id="8032b7add94605a8")
     Run(screen(f"balsadm recover{flag}")).hand_over(facts).check()
+
+
+def with_hosts(facts, **fields):
+    return replace(facts, members=tuple(replace(item, host=replace(item.host, **fields)) for item in facts.members))
+
+
+@pytest.mark.parametrize("flag", ["", " --lang=zh"], ids=["en", "zh"])
+@pytest.mark.parametrize("cause", ["expired", "early", "descriptors"])
+def test_rejected_clients(screen, cause, flag):
+    command = "ss -tnp state established" if cause == "descriptors" else "journalctl -n 50 -u etcd"
+    facts = {"limit": 1024, "client": "10.0.0.7"}
+    rejected = RejectedClients(cause=cause, command=command, clients=("10.0.0.7", "10.0.0.8"), facts=facts)
+    Run(screen(f"balsadm recover{flag}")).hand_over(with_hosts(HEALTHY, rejected_clients=rejected)).check()
+
+
+def test_an_unknown_fatal_line_comes_before_what_the_files_show(screen):
+    death = MemberDiagnosis(member="m3", host="10.0.0.3", log_line="panic: something new", is_fatal=True)
+    run = Run(screen("balsadm recover"))
+    run.plan(replace(site("up", "up", "empty"), diagnoses=(death,)), LostWrites(), scenes.member_steps("m3"))
+    run.screen.check()
+
+
+def test_replaced_data_that_was_not_found(screen):
+    unread = Unread(source="copies", about="", reason="", is_fault=False, is_replaced_data=True)
+    Run(screen("balsadm recover")).conclude(replace(HEALTHY, unread=(unread,)), has_changed=False).check()

@@ -7,7 +7,7 @@ from typing import Final
 
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.base.times import format_local_time
-from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
+from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses, note_replaced_data
 from balsad.balsadm.history.comparison import Comparison, Side
 from balsad.balsadm.history.key_groups import KeyTally, describe_keys, group_keys
 from balsad.balsadm.operations.engine.loss_report import list_keys
@@ -30,13 +30,14 @@ def note_copies(output: Output, facts: Facts, choices: Sequence[DataCopy]) -> No
         output.result["copies"] = [_fields(copy, sides.get(copy.name)) for copy in choices]
     _note_users(output, [copy for copy in facts.copies if copy not in choices])
     note_possible_losses(output, facts.copies)
+    note_replaced_data(output, facts)
     for name, count in facts.discarded_writes.items():
         output.note_once("copy.discarded", name=name, count=count)
     for copy in facts.copies:
         if copy.unknown is not None:
             output.note_once("copy.skipped", name=copy.name, reason=copy.unknown.reason)
     for unread in facts.unread:
-        if unread.source == "copies":
+        if unread.source == "copies" and not unread.is_replaced_data:
             output.note_once("copy.skipped", name=unread.about, reason=unread.reason)
     if settled := [copy.name for copy in facts.copies if copy.is_settled and copy.comparison is None]:
         output.note_detail("copy.settled", names=", ".join(settled))

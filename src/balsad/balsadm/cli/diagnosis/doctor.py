@@ -8,6 +8,7 @@ from dataclasses import asdict, replace
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import FAILED, USAGE, Unreachable, unknown
 from balsad.balsadm.cli.diagnosis.health_report import (
+    around_deaths,
     fault_headline,
     findings_report,
     quoted_lines,
@@ -57,9 +58,10 @@ def run(context: Context) -> None:
     output.show(doctor_report(context.text, state, report.facts, report.findings, situation, only_repair=only_repair))
     say_unread(output, report.facts, report.facts.unread, only_repair=only_repair)
     if report.facts.are_copies_read:
-        from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses
+        from balsad.balsadm.cli.diagnosis.possible_losses import note_possible_losses, note_replaced_data
 
         note_possible_losses(output, report.facts.copies)
+        note_replaced_data(output, report.facts)
     if report.failure is not None:
         report_failure(output, report, report.findings)
     elif any(own.severity != "info" for finding in report.findings for own in (finding, *finding.symptoms)):
@@ -90,7 +92,7 @@ def doctor_report(
     `only_repair` leaves out the remedies of the warnings, so that the output ends with the repair.
     """
     found = findings_report(texts, findings, situation.copies)
-    lines = list(found.situation)
+    lines = around_deaths(found.situation, facts, findings)
     if situation.copies and facts.are_copies_read:
         from balsad.balsadm.cli.diagnosis.copy_report import describe_copies  # late: `status` imports this module
 
@@ -104,7 +106,7 @@ def doctor_report(
     for item in describe_diagnoses(diagnoses, has_way_out=has_way_out, known=quoted_lines(findings)):
         if isinstance(item, Indented) and isinstance(item.item, NextStep):  # the way out comes before a log's advice
             steps.append(item.item)
-        else:
+        elif item not in lines:
             lines.append(item)
     later = found.later_steps
     if only_repair and (warnings := [step for step in later if isinstance(step, Finding)]):
@@ -119,6 +121,8 @@ def say_unread(output: Output, facts: Facts, unread: Sequence[Unread], *, only_r
     subjects: dict[tuple[str, str], list[str]] = {}
     unread_hosts = {item.about for item in unread if item.source == HOSTS}
     for item in dict.fromkeys(unread):
+        if item.is_replaced_data:
+            continue  # `note_replaced_data` says it
         if item.source == RESOURCES and item.about in unread_hosts:
             continue  # the line about its host says why
         subjects.setdefault((item.source, item.reason), []).append(item.about)

@@ -12,6 +12,7 @@ from balsad.balsadm.output.failure import way_out
 from balsad.balsadm.output.faults import evidence_of
 from balsad.balsadm.output.report import Faults, Headline, Indented, Item, NextStep, Report
 from balsad.balsadm.output.terminal import Color
+from balsad.balsadm.survey.logs.member_log import describe_deaths
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.table.actions import AddOnHost
@@ -43,6 +44,10 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
         "leader": cluster_status(members).leader or "-",
         "alarms": ", ".join(sorted({alarm for _, alarm in health.alarms})),
     }
+    full = [member.name for member in facts.members if member.host.lacks_descriptors]
+    may_accept_writes = state in _STATE_COLORS or state is ClusterState.UNKNOWN
+    if full and may_accept_writes:
+        return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
     return Headline(Note(f"status.{state}", fields), _STATE_COLORS.get(state, Color.ERROR))
 
 
@@ -73,6 +78,18 @@ def quoted_lines(findings: Iterable[Finding]) -> set[str]:
     return {
         evidence["reason"] for evidence in map(evidence_of, below_headline(findings)) if evidence.get("id") == "exited"
     }
+
+
+def around_deaths(faults: Sequence[Item], facts: Facts, findings: Iterable[Finding]) -> list[Item]:
+    """Add the lines with which members have died, unless the findings quote them.
+
+    A line follows the cause that it confirms: damaged or missing data, or an obstacle. Any other line comes first.
+    """
+    known = quoted_lines(findings)
+    confirming = {member.name for member in facts.members if member.host.has_failed_to_join or member.host.obstacle}
+    before = describe_deaths([item for item in facts.diagnoses if item.member not in confirming], known=known)
+    after = describe_deaths([item for item in facts.diagnoses if item.member in confirming], known=known)
+    return [*before, *faults, *after]
 
 
 def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[DataCopy] = ()) -> Report:

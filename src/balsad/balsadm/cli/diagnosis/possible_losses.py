@@ -1,44 +1,91 @@
-"""The note of `doctor` and `recover` on keys that only a copy has, although nothing proves that they were lost."""
+"""The note of `doctor` and `recover` on keys that only a copy has, although nothing proves that they were lost.
+
+It advises `diff`, which shows the keys and then the command that brings them back.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.history.key_groups import KeyTally
 from balsad.balsadm.operations.engine.loss_report import list_keys
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import Detail, NextStep, Report
-from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.readings.cluster import Facts
+from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation, with_distinct_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList
 from balsad.balsadm.texts import Note
 
 
 def note_possible_losses(output: Output, copies: Sequence[DataCopy]) -> None:
     """Name the keys, also as `result.possible_losses`. Of the copies of one history, only the last is named."""
-    output.result.pop("possible_losses", None)  # that of an earlier survey
-    losses = []
-    current = next((copy for copy in copies if copy.relation is Relation.CURRENT), None)
-    keep = balsadm("recover", "--from", current.name) if current and current.is_running else ""
+    dismissal = _dismissal_command(copies)
+    _withdraw_earlier_notes(output, copies, dismissal)
+
+    undecided = [copy for copy in copies if not copy.continued_by and not copy.is_settled]
+    losses = [copy for copy in undecided if copy.is_possible_loss]
+    if losses:
+        output.result["possible_losses"] = [_as_result(output, copy) for copy in losses]
+    for copy in with_distinct_keys(losses):
+        output.show(_describe_loss(copy))
+    for copy in filter(_was_compared_without_log, undecided):
+        output.note_once("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
+    if losses and dismissal is not None and not _would_dismissal_do_more(copies):
+        output.show(Report(next_steps=[NextStep.of("copy.dismiss", dismissal, can_wait=True)]))
+
+
+def note_replaced_data(output: Output, facts: Facts) -> None:
+    """Say so if the data from before a recent restore by hand was not found."""
+    command = balsadm("diff", "--from", "FILE")
+    output.withdraw(command)  # an earlier survey of this run may have said it
+    if not any(unread.is_replaced_data for unread in facts.unread):
+        return
+    if output.format == "json":  # it has no next steps, and a possible loss is never hidden
+        output.note_once("copy.skipped", name=output.text("copy.replaced"), reason=output.text("copy.replaced-unknown"))
+    output.show(Report(next_steps=[NextStep.of("copy.replaced-missing", command, can_wait=True)]))
+
+
+def _diff_command(copy: DataCopy) -> NextCommand:
+    return balsadm("diff", "--from", copy.name)
+
+
+def _dismissal_command(copies: Sequence[DataCopy]) -> NextCommand | None:
+    """Return the command that keeps the cluster's data, and so ends the notes. None unless a member runs on it."""
     for copy in copies:
-        command = balsadm("diff", "--from", copy.name)
+        if copy.relation is Relation.CURRENT and copy.is_running:
+            return balsadm("recover", "--from", copy.name)
+    return None
+
+
+def _would_dismissal_do_more(copies: Sequence[DataCopy]) -> bool:
+    """Whether that command would also give up a proven loss, or replace another server's data."""
+    return any(copy.needs_decision or (copy.is_server and copy.is_possible_loss) for copy in copies)
+
+
+def _withdraw_earlier_notes(output: Output, copies: Sequence[DataCopy], dismissal: NextCommand | None) -> None:
+    """Remove what an earlier survey of this run has noted. A repair or a choice may have outdated it."""
+    output.result.pop("possible_losses", None)
+    for copy in copies:
         if copy.is_possible_loss or copy.is_marked:
-            output.withdraw(command)  # the note of an earlier survey is outdated
-        if keep and copy.is_marked:
-            output.withdraw(keep)
-        if copy.continued_by or copy.is_settled:
-            continue
-        if copy.is_possible_loss:
-            keys = KeyList.of(copy.own_keys)
-            fields = {"name": copy.name, **KeyTally.of(copy.own_keys).fields}
-            listing = list_keys(Note("copy.only", fields), keys)
-            step = NextStep(Note("copy.unproven", fields), command, can_wait=True)
-            output.show(Report(result=list(map(Detail, listing)), next_steps=[step]))
-            losses.append({**copy.fields, "keys": keys.as_result(), "command": output.advice(command)})
-            output.result["possible_losses"] = losses
-        if copy.has_db_only and copy.relation is Relation.CONTAINED and copy.kind is not CopyKind.MEMBER:
-            output.note_once("copy.skipped", name=f"{copy.name}/wal", reason=output.text("copy.log-unreadable"))
-    # The same command would also give up a proven loss, or replace another server's data.
-    does_more = any(copy.needs_decision or (copy.is_server and copy.is_possible_loss) for copy in copies)
-    if keep and losses and not does_more:
-        output.show(Report(next_steps=[NextStep(Note("copy.dismiss", {}), keep, can_wait=True)]))
+            output.withdraw(_diff_command(copy))
+    has_operator_chosen = any(copy.is_marked for copy in copies)
+    if has_operator_chosen and dismissal is not None:
+        output.withdraw(dismissal)
+
+
+def _was_compared_without_log(copy: DataCopy) -> bool:
+    """Whether it seems to prove no loss, but is an old directory whose log could have further writes."""
+    return copy.has_db_only and copy.relation is Relation.CONTAINED and copy.kind is not CopyKind.MEMBER
+
+
+def _describe_loss(copy: DataCopy) -> Report:
+    fields = {"name": copy.name, **KeyTally.of(copy.own_keys).fields}
+    listing = list_keys(Note("copy.only", fields), KeyList.of(copy.own_keys))
+    step = NextStep(Note("copy.unproven", fields), _diff_command(copy), can_wait=True)
+    return Report(result=list(map(Detail, listing)), next_steps=[step])
+
+
+def _as_result(output: Output, copy: DataCopy) -> dict[str, object]:
+    keys = KeyList.of(copy.own_keys).as_result()
+    return {**copy.fields, "keys": keys, "command": output.advice(_diff_command(copy))}

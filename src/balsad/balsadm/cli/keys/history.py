@@ -9,6 +9,7 @@ from contextlib import suppress
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
+from balsad.balsadm.cli.keys.copy_diff import Point, advise_way_back, show_sides
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
 from balsad.balsadm.history import FileState, LiveState, State, Version, differences
 from balsad.balsadm.history.points import BACKUP, FILE, with_stored, with_stored_deletions
@@ -146,7 +147,11 @@ def diff(context: Context) -> None:
             check_is_key(context, prefix, old, new)
         found = context.session.call(_kinds(old, new, prefix if is_prefix else [prefix]))
         values = [] if is_prefix else [context.session.call(state.load([prefix])).get(prefix) for state in (old, new)]
-    show_differences(context, found, limit=limit)
+        sides = Point.of(context.flags.text("from"), old), Point.of(context.flags.text("to"), new)
+        has_copy = any(side.is_copy for side in sides)
+        if has_copy and found:
+            advise_way_back(context, *sides, prefix if is_prefix else [prefix])
+    show_differences(context, found, limit=limit, sides=sides if has_copy else None)
     if found and values:
         _show_lines(context, *values)
 
@@ -179,13 +184,19 @@ async def _kinds(old: State, new: State, keys: bytes | list[bytes]) -> list[tupl
     return [(one.key, one.kind) async for one in differences(old, new, keys)]
 
 
-def show_differences(context: Context, found: list[tuple[bytes, str]], *, limit: int = 0) -> None:
-    """Keys with their kind of change, and how many there are of each kind."""
+def show_differences(
+    context: Context, found: list[tuple[bytes, str]], *, limit: int = 0, sides: tuple[Point, Point] | None = None
+) -> None:
+    """Keys with their kind of change or, given `sides`, the side that has them; and how many there are of each."""
     counts = {kind: sum(1 for _, one in found if one == kind) for kind in ("added", "changed", "deleted")}
     context.output.result.update(counts, keys=[{"key": key, "state": kind} for key, kind in found[: limit or None]])
-    context.output.say("past.differences", **counts)
     shown_keys = found[: limit or None]
-    context.output.table(("state", "key"), [(context.text(f"past.is-{kind}"), shown(key)) for key, kind in shown_keys])
+    if sides is not None:
+        show_sides(context, found, *sides, limit)
+    else:
+        context.output.say("past.differences", **counts)
+        rows = [(context.text(f"past.is-{kind}"), shown(key)) for key, kind in shown_keys]
+        context.output.table(("state", "key"), rows)
     if len(found) > len(shown_keys):
         context.output.say("restore.more", count=len(found) - len(shown_keys))
 

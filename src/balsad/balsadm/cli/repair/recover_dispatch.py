@@ -117,7 +117,9 @@ class _Terminal:
             absent = [item.name for item in report.facts.members if item.host.access is not HostAccess.BLANK]
             hosts = self._read_addresses("question.replacement", [name for name in names if name in absent])
             return replace(answers, gone=answers.gone.union(names), addresses={**answers.addresses, **hosts})
-        return replace(answers, addresses={**answers.addresses, **self._read_addresses("question.address", names)})
+        found = {member.name for member in report.facts.members if len(member.host.addresses_after_move) == 1}
+        unknown = [name for name in names if name not in found] or names
+        return replace(answers, addresses={**answers.addresses, **self._read_addresses("question.address", unknown)})
 
     def _choose_history(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
         """There is no default. The name of a member or a copy is accepted as well, and means `--from NAME`."""

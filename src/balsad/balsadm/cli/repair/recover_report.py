@@ -10,6 +10,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cli.diagnosis.copy_report import describe_copies
 from balsad.balsadm.cli.diagnosis.health_report import (
+    around_deaths,
     below_headline,
     beside_copies,
     fault_headline,
@@ -58,10 +59,16 @@ class RecoverReport:
         faults = Faults(beside_copies(new.values(), situation.copies))
         if situation.question is Question.HISTORY and situation.action is not None:
             copies = list(map(Detail, copies))  # the operator has chosen, and the plan says what that loses
-        lines: list[Item] = [headline, Indented(faults)] if is_news else [Detail(headline), faults]
+        lines: list[Item] = [headline] if is_news else [Detail(headline)]
+        lines += self._with_new_deaths(Indented(faults) if is_news else faults, facts)
         if situation.id is SituationId.FAILED:
             lines += self._new_causes(facts, situation, has_failed=False)
         return Report(situation=[*lines, *copies, *_outdated_id(facts, situation)])
+
+    def _with_new_deaths(self, faults: Item, facts: Facts) -> list[Item]:
+        new = [item for item in around_deaths([faults], facts, self._faults.values()) if item not in self._causes]
+        self._causes += [item for item in new if item is not faults]
+        return new
 
     def _new_causes(self, facts: Facts, situation: Situation, *, has_failed: bool) -> list[Item]:
         diagnoses = [item for item in facts.diagnoses if _explains(item, situation, has_failed=has_failed)]
@@ -129,7 +136,7 @@ class RecoverReport:
         found = findings_report(self._texts, findings)
         lines += [*found.situation, *self._new_copies(facts, ())]
         if not has_changed and not has_errors:
-            lines.append(Note("recover.nothing", {}))
+            lines.append(Note("recover.may-lack-keys" if facts.may_lack_keys else "recover.nothing", {}))
         if all(member.revision == 1 for member in facts.responding):
             lines.append(Note("recover.never-written", {}))
 
@@ -182,6 +189,8 @@ def _explains(diagnosis: MemberDiagnosis, situation: Situation, *, has_failed: b
         "apart",
     )
     if situation.id is SituationId.CLONE or is_explained:  # its log shows only symptoms, and their advice leads away
+        return False
+    if situation.id is SituationId.BLOCKED and not has_failed:  # its host has shown more than a line's explanation
         return False
     is_involved = diagnosis.member in situation.members
     if has_failed:

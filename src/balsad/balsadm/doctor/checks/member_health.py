@@ -69,6 +69,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
     """Select a more specific text than that of the member's health, if there is one. The first match wins."""
     if member.crashes:
         return {"state": "crash-loop", "count": str(member.crashes)}
+    if member.host.lacks_descriptors:
+        return {"variant": "descriptors"}
     if member.health is Health.LAGGING and not member.responds:
         return {"variant": "starting"}
     if member.stranger is not None:  # another server responds at its address
@@ -105,23 +107,31 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
     if host.obstacle is not None:  # such as a full disk or a taken port
         return {"id": host.obstacle.id, **host.obstacle.facts}
     if host.addresses_after_move:
-        return {"id": "address-lost", "addresses": ", ".join(host.addresses_after_move)}
+        variant = {"variant": "configured"} if host.configured_address else {}
+        return {"id": "address-lost", "addresses": ", ".join(host.addresses_after_move), **variant}
     if host.other_data_dir:
         return {"id": "data-elsewhere", "other": host.other_data_dir}
     if host.wrong_keys is not None and not host.is_running:  # a repair has stopped it after a failed verification
         return {"id": "data-wrong"}
+    if member.health is Health.UNSTARTED and host.has_died_before_joining:
+        return _exit_fields(host)
     if host.lacks_log:
         return {"id": "log-missing"}
     if host.data in _DATA_TEXTS:
         return {"id": _DATA_TEXTS[host.data]}
-    if host.setting_places:
-        return {"id": "exited", "variant": "setting", "places": host.setting_places}
-    if host.has_failed:
-        return {"id": "exited"}
+    if host.has_failed or host.setting_places:
+        return _exit_fields(host)
     is_visit_incomplete = host.access not in (HostAccess.NOT_VISITED, HostAccess.EXAMINED)
     if is_visit_incomplete and not member.health.is_running:
         return {"id": host.access.value}
     return None
+
+
+def _exit_fields(host: HostEvidence) -> dict[str, object]:
+    fields: dict[str, object] = {"id": "exited", "reason": host.fatal_error or host.reason}
+    if host.setting_places:
+        fields |= {"variant": "setting", "places": host.setting_places}
+    return fields
 
 
 def disk_not_mounted(facts: Facts) -> Iterator[Finding]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import date
+from datetime import UTC, date, datetime
 from typing import Final
 
 from balsad.balsadm.base.next_command import CertificateChange
@@ -16,13 +16,19 @@ _SIGN: Final = "openssl x509 -req -copy_extensions copyall -CA ca.pem -CAkey ca-
 
 
 def cert_expiry(facts: Facts) -> Iterator[Finding]:
-    """Report certificates that expire soon, or have expired. Of a member's two, only the earlier one counts."""
+    """Report certificates that expire soon, have expired, or are not valid yet. One of a member's two is reported."""
+    early = {certificate.about: certificate.starts_at for certificate in facts.early_certificates}
+    for about, starts_at in early.items():
+        assert starts_at is not None
+        fields = {"date": f"{datetime.fromtimestamp(starts_at, UTC):%Y-%m-%d %H:%M} UTC", "state": "early"}
+        yield Finding(id="cert-expiry", about=about, severity="error", remedy="date -u", facts=fields)
+
     earliest_by_owner: dict[str, CertificateFacts] = {}
     for certificate in sorted(facts.certificates, key=lambda certificate: certificate.expires_at):
         earliest_by_owner.setdefault(certificate.about, certificate)
     for certificate in earliest_by_owner.values():
         days = int((certificate.expires_at - facts.now) // _DAY_S)
-        if days >= _SOON_DAYS:
+        if days >= _SOON_DAYS or certificate.about in early:
             continue
         yield Finding(
             id="cert-expiry",

@@ -65,6 +65,12 @@ class EtcdServer:
         retention = self.flags.get("auto-compaction-retention", "")
         return "" if retention in ("", "0", "0s", "0m", "0h") else retention
 
+    @property
+    def initial_peers(self) -> list[tuple[str, str]]:
+        """The names and peer URLs in its `initial-cluster`."""
+        pairs = (item.strip().partition("=") for item in self.flags.get("initial-cluster", "").split(","))
+        return [(name, url) for name, _, url in pairs if url]
+
     def has_address(self, urls: Sequence[str]) -> bool:
         """Whether its settings name one of these peer or client URLs."""
         own = [*self.peer_urls, *self.endpoints, *_urls(self.flags.get("listen-peer-urls", ""))]

@@ -13,6 +13,8 @@ existing_files() {
 # shellcheck disable=SC2010
 count_missing() { LC_ALL=C ls -dL -- "$@" 2>&1 | grep -c 'No such file' || :; }
 
+read_clock() { date '+%s %z'; stat -L -c %Z "$1" 2> /dev/null || :; }
+
 file_size() { if [ -e "$1" ]; then stat -L -c %s "$1"; else echo 0; fi; }
 
 # PATH BLOCK-BYTES FIRST COUNT

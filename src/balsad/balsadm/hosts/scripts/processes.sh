@@ -34,3 +34,10 @@ count_sockets() {
     ls -l "/proc/$1/fd" 2> /dev/null | grep -c socket:
     awk '/^Max open files/ { print $4 }' "/proc/$1/limits" 2> /dev/null || :
 }
+
+# PID PORTS. Prints COUNT ADDRESS for each client with connections to these ports, in the hexadecimal form of /proc.
+count_clients() {
+    cat "/proc/$1"/net/tcp* 2> /dev/null | awk -v ports=":($2)\$" '
+        $2 ~ ports && ($4 == "01" || $4 == "08") { sub(/:.*/, "", $3); count[$3]++ }
+        END { for (address in count) print count[address], address }'
+}

@@ -126,6 +126,14 @@ temporary_directories() {
         -type f -path '*/snap/db' -exec stat -c 'directory %Y %s %n' {} + | line_by_line
 }
 
+# Where a safety snapshot is often saved. A db file has at least four pages. Most files there are none of ours, so an
+# odd name or a full directory is not reported.
+temporary_files() {
+    find -H "$1" -xdev -mindepth 1 -maxdepth 2 -name '*[[:cntrl:]]*' -prune -o \
+        -type f \( -size +31 -o -name '*etcd*' -o -name '*snap*' -o -name '*.db.*' \) -size +0 ! -name '*.part' \
+        -exec stat -c 'file %Y %s %n' {} + | head -n 50000 | line_by_line
+}
+
 # START PATTERN FUNCTION ARGUMENT... Each path that matches is a place of its own, and the function's first argument.
 search() {
     case $2 in
@@ -175,12 +183,14 @@ own_data() {
         sed 's|^|member 0 0 /|' | line_by_line
 }
 
+# TEMPORARY-DIRECTORY... These are searched for snapshots too.
 list_copies() {
     above=${data_dir%/*} base=${data_dir##*/}
     mounts=" $(cut -d ' ' -f 2 /proc/mounts | tr '\n' ' ')"
     in_place "$data_dir" own_data
     in_place '/etc/cron*' search_jobs
     in_place /tmp temporary_directories
+    for parent; do in_place "$parent" temporary_files "$parent"; done
     search "$data_dir" '' directories_below '/*' '/*/member'
     search "$data_dir" '?*' directories_below ''
     search "$above" '/member*' directories_below ''

@@ -10,6 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import ClassVar, Final
 
 from balsad.balsadm.base.liveness import Liveness
@@ -60,6 +61,27 @@ class Scan:
     """The servers of the supervisors that come later in `detection.SUPERVISORS`."""
 
 
+class Denial(StrEnum):
+    """Why a member's user has no access to a path. The values are printed by start.sh."""
+
+    DIRECTORY = "directory"
+    OWNER = "owner"
+    """A file that only its owner may read."""
+    MODE = "mode"
+    """A file that not even its owner may read."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StartFault:
+    """The path because of which a supervisor could not run the member's program. It selects `start-fault.CAUSE`."""
+
+    cause: str
+    path: str
+    source: str
+    """The unit, which names the path in its setting `key`."""
+    key: str
+
+
 @dataclass(frozen=True, slots=True)
 class MemberState:
     running: bool
@@ -69,6 +91,9 @@ class MemberState:
     """The exit code or signal of its last run, if that has failed."""
     exit_message_id: str = ""
     """The explanation that this has, as if the log had said it."""
+    start_fault: StartFault | None = None
+    has_exited_with_error: bool = False
+    """Whether the last run is known to have given up by itself, and not because of a signal."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -318,9 +343,9 @@ class Supervisor(ABC):
         """Refuse a member that the supervisor would not start again, whatever its data and settings."""
         return
 
-    def denied_path(self, paths: Sequence[str]) -> str | None:
-        """Find a parent of these paths that the member's user cannot enter, or a file that it cannot read."""
-        return None
+    def denied_paths(self, paths: Sequence[str]) -> dict[str, Denial]:
+        """Find all files among these paths that the member's user cannot read, and parents that it cannot enter."""
+        return {}
 
     def require_helpers(self) -> None:
         """Start what an operation needs on the host besides the member, before anything is stopped."""

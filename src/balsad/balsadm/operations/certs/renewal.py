@@ -250,6 +250,8 @@ class Renewal(RollingOperation[RenewalPlan]):
                 source = next(target for target in plan.targets if old in pem.parse(target.old))
                 sentences.append(Note("certs.update-clients", {"file": source, "date": f"{pem.expiry(old):%Y-%m-%d}"}))
         sentences += [Note("certs.client-file", {"file": file}) for file in plan.client_files]
+        if any(pem.expiry(pem.parse(item.old)[0]).timestamp() <= time.time() for item in plan.replacements):
+            sentences.append(Note("certs.other-clients", {}))
         if plan.lacks_quorum:
             sentences.append(Note("certs.still-down", {}))
         restarted = [host.name for host in (*plan.restart_together, *(change.host for change in plan.roll))]

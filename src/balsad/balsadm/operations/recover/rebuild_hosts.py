@@ -83,9 +83,9 @@ class HostFinder:
             roster = take_roster(self.session, self.cluster, gone)
 
         old_cluster = roster.membership if roster.membership.members else fallback
-        if old_cluster is not None and not old_cluster.members:  # `etcdctl backup` removes them from its copy
+        if old_cluster is None or not old_cluster.members:  # no db file is left, or `etcdctl backup` has removed them
             old_cluster = Membership(members=tuple(configured_members(self.session)))
-        if old_cluster is None or not old_cluster.members:
+        if not old_cluster.members:
             raise Problem("no-members-known", code=USAGE, name=self.session.connection.label)
         self._refuse_gone_that_responds(old_cluster, roster)
         if roster.unexamined:  # hosts that could not be read, each with its failure

@@ -117,7 +117,8 @@ def _relate_all(search: CopySearch, current: Current | None, backups: Sequence[B
     copies += map(comparer.relate_backup, backups)
     if _is_replaced_data_missing(search.facts, current, copies):
         text = search.sources.output.text
-        search.report_omission(text("copy.replaced"), text("copy.replaced-unknown"))
+        about, reason = text("copy.replaced"), text("copy.replaced-unknown")
+        search.unread.append(Unread(source="copies", about=about, reason=reason, is_fault=False, is_replaced_data=True))
         copies += _unsearched_places(search)  # it may be in one of them
     related = [current.copy]
     for copy in copies:
@@ -160,10 +161,11 @@ def _unsearched_places(search: CopySearch) -> list[DataCopy]:
 
 
 def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
-    """Whether it is a data directory that may have writes which the cluster lacks, or is from before the restore."""
-    if copy.kind in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
-        return False
-    return copy.needs_decision or screen.predates(copy, current.data)
+    """Whether it has writes that the cluster lacks, or is a data directory from before the restore."""
+    if copy.needs_decision or copy.is_possible_loss:
+        return True
+    # Any other snapshot may be the one that was restored.
+    return copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP) and screen.predates(copy, current.data)
 
 
 # ---- a second entry point, for `doctor` after it has compared the members' hashes
@@ -171,6 +173,8 @@ def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
 
 def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit]) -> Facts:
     """Compare the members whose hashes differ. One that has keys of its own is a rival, and is not simply replaced."""
+    if any(copy.relation is Relation.CURRENT and copy.name in facts.divergent for copy in facts.copies):
+        facts = with_copies(sources, facts, visits, uses_ssh=True)  # they were compared with the wrong side
     search = CopySearch(sources, facts, visits)
     rival_names = {rival.name for rival in facts.rivals}
     for member in (member for member in facts.divergent_members if member.name not in rival_names):
@@ -179,6 +183,8 @@ def with_divergent_members(sources: Sources, facts: Facts, visits: Mapping[str, 
             break
         rival = as_rival(member)
         facts = with_compared_member(facts, rival, Comparer(search, current).compare_rival(rival))
+        if facts.rivals and not any(copy.relation is Relation.CURRENT for copy in facts.copies):  # after a quick check
+            facts = replace(facts, copies=(current.copy, *facts.copies))
     return facts
 
 

@@ -19,12 +19,13 @@ from typing import Final, NamedTuple
 from balsad.balsadm.base.journal import STAMP
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.stored_copies import HostListing, SkipReason, StoredFile, list_copies
+from balsad.balsadm.hosts.stored_copies import TEMPORARY_DIRECTORIES, HostListing, SkipReason, StoredFile, list_copies
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.readings.copies import CopyKind
+from balsad.balsadm.survey.table.copy_order import is_old
 
 _DIRECTORIES_MAX: Final = 6
 """For each member."""
@@ -46,14 +47,20 @@ def _list_host(context: SearchContext, host: MemberHost) -> HostListing | None:
     """List one host, and report the places that could not be searched."""
     text = context.sources.output.text
     with context.skipping(host.place):
-        listing = list_copies(host)
-        context.origin_of(host)  # cached for `select_files`, which would ask one host after the other
+        listing = list_copies(host, with_temporary_files=_is_recent_restore(context.origin_of(host), context.facts.now))
         for path, reason in listing.skipped:
             context.report_omission(reading.name_of_path(host, path), text(f"copy.skipped-{reason}"))
         if listing.has_backup_job and not context.has_backups:
             context.report_omission(text("copy.backups-of", host=host.place), text("copy.backups-unknown"))
         return listing
     return None  # the host could not be read
+
+
+def _is_recent_restore(origin: DataOrigin | None, now: float) -> bool:
+    """Whether the member's data was made from a snapshot within a week, and not by balsadm."""
+    if origin is None or not origin.is_restored or is_old(origin.created_at, now):
+        return False
+    return origin.record is None or origin.record.rebuilt_at is None
 
 
 def hung_places(hosts: Sequence[MemberHost], listings: Mapping[str, HostListing]) -> list[str]:
@@ -112,7 +119,8 @@ def accept_file(context: SearchContext, kind: CopyKind, name: str, read: ReadCop
     is transferred too.
     """
     if read is None:
-        if kind is CopyKind.SNAPSHOT:  # a neighbour's directory is not worth a line
+        # A neighbour's directory is not worth a line, and neither is whatever is in /tmp.
+        if kind is CopyKind.SNAPSHOT and not _is_temporary(name[name.find("/") :]):
             context.report_omission(name, context.sources.output.text("copy.foreign"))
         return None
     if not context.case.can_serve:  # it may become the source of a new cluster
@@ -125,6 +133,8 @@ def accept_file(context: SearchContext, kind: CopyKind, name: str, read: ReadCop
 
 _SNAPSHOTS_PER_DIRECTORY: Final = 2
 _NEWEST_MAX: Final = 4
+_TEMPORARY_MAX: Final = 8
+"""Files in /tmp are no series: each may be of another cluster, or saved for another reason."""
 _MOVED_BY_REPAIR: Final = re.compile(rf"/(member|repair)\.(?=[\d-]+_){STAMP}(/|$)")
 """Matches `/member.20261218-151200_042a1b2c`, but not an operator's `/member.20261218-151200`."""
 
@@ -143,8 +153,15 @@ def worth_reading(listing: HostListing, origin: DataOrigin | None) -> list[Store
     if origin is not None:
         selected += _newest([file for file in listing.snapshots if file.written_at <= origin.created_at])
         selected += [file for file in listing.snapshots if file.written_at <= origin.started_at][:1]
+    selected += [file for file in listing.snapshots if _is_temporary(file.path)][:_TEMPORARY_MAX]
     selected += sorted(listing.snapshots, key=lambda file: -file.size_bytes)[:1]
     return list(dict.fromkeys(selected))
+
+
+def _is_temporary(path: str) -> bool:
+    """Whether the file is in a temporary directory, or in a subdirectory of one."""
+    parent = posixpath.dirname(path)
+    return parent in TEMPORARY_DIRECTORIES or posixpath.dirname(parent) in TEMPORARY_DIRECTORIES
 
 
 def _newest(files: Sequence[StoredFile]) -> list[StoredFile]:

@@ -21,6 +21,7 @@ from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits.cross_checks import closed_peer_port, with_skipped_entries
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.examiner import HostExaminer, Visit
+from balsad.balsadm.survey.host_visits.installation_search import addresses_in_settings
 from balsad.balsadm.survey.inputs import Depth, Sources, announce_visits
 from balsad.balsadm.survey.member_search.silent_cluster import searches_hosts
 from balsad.balsadm.survey.readings.cluster import (
@@ -60,12 +61,41 @@ def visit_hosts(
         for member in selected:
             if "ssh" in session.connection.host_settings(member.name) and _has_led_to_clone(member, visits):
                 visits[member.name] = _visit(session, examiner, member, new_addresses, is_misnamed=True)
+        if depth.is_thorough:
+            visits |= _follow_settings(session, examiner, selected, visits, new_addresses)
 
     closed_ports = on_all(cut_off, lambda member: closed_peer_port(member, visits))
     for member, obstacle in zip(cut_off, closed_ports, strict=True):
         if obstacle is not None:
             visits[member.name] = visits[member.name].with_evidence(obstacle=obstacle)
     return {member.name: with_skipped_entries(sources, member, visits[member.name]) for member in selected}
+
+
+def _follow_settings(
+    session: ClusterSession,
+    examiner: HostExaminer,
+    members: Sequence[MemberFacts],
+    visits: Mapping[str, Visit],
+    new_addresses: Mapping[str, str],
+) -> dict[str, Visit]:
+    """Look for the members that were not found where the others' `initial-cluster` has them. Returns their visits."""
+    installations = [visit.installation for visit in visits.values()]
+
+    def follow(member: MemberFacts) -> Visit:
+        first = visits[member.name]
+        addresses = addresses_in_settings(member, installations)
+        if member.name in new_addresses:  # the operator's address is not replaced, but a better one is offered
+            return first.with_evidence(suggested_address=next(iter(addresses), None))
+        for address in addresses:
+            visit = _visit(session, examiner, member, {member.name: address})
+            if visit.evidence.addresses_after_move:
+                return visit
+            if visit.evidence.is_refused:
+                return first.with_evidence(suggested_address=address)
+        return first
+
+    missing = [member for member in members if visits[member.name].installation.server is None and not member.responds]
+    return {member.name: visit for member, visit in zip(missing, on_all(missing, follow), strict=True)}
 
 
 def _has_led_to_clone(member: MemberFacts, visits: Mapping[str, Visit]) -> bool:

@@ -2,9 +2,9 @@
 
 `examiner.py` calls it after `data_check.py` has set `evidence.data`. The first cause that is observed is reported:
 
-    any member       a full disk; a WAL in another directory
+    any member       a full disk; a WAL in another directory; a new address that only the member list lacks
     a stopped one    a lost address, a taken port, a wrong owner, a setting, a broken program, a wrong peer URL
-    a running one    a wrong peer URL, a wrong client URL, the limit of connections
+    a running one    a wrong peer URL, a wrong client URL, unreadable certificates, the limit of connections
 
 A pod is not tested, and a member of a distribution such as k3s only for a full disk.
 """
@@ -51,6 +51,10 @@ class CauseSearch:
         if evidence.lacks_log and not self.has_quorum and (obstacle := obstacles.log_elsewhere(host)):
             return replace(evidence, obstacle=obstacle)
 
+        has_own_data = evidence.position is not None and evidence.position.has_log and not evidence.data_of
+        if has_own_data and (address := listeners.configured_address(self.member, self.installation)):
+            return replace(evidence, addresses_after_move=(address,), configured_address=address)
+
         if evidence.is_running:
             return replace(evidence, obstacle=self._unserved_peer_url() or self._obstacle_to_clients())
         if addresses := listeners.addresses_if_moved(self.installation):
@@ -74,9 +78,11 @@ class CauseSearch:
         installation = self.installation
         obstacle = (
             listeners.taken_port(installation, self.message_id)
-            or obstacles.foreign_owner(installation.host, self.message_id)
+            or obstacles.denied_access(installation, self.message_id, self.texts)
             or obstacles.wrong_setting(installation, self.texts)
         )
+        if obstacle is None and "no such file" in self.evidence.fatal_error.lower():
+            obstacle = obstacles.missing_files(installation, self.texts)
         if obstacle is not None:
             return obstacle
         if self.evidence.data is DataState.PRESENT:
@@ -94,6 +100,10 @@ class CauseSearch:
     def _obstacle_to_clients(self) -> Obstacle | None:
         if self.member.health is Health.STOPPED:  # its client URL refuses connections
             return listeners.unserved_client_url(self.member, self.installation)
+        # etcd reads its certificates again for each connection.
+        is_tls_failing = self.member.health is Health.TLS_REJECTED
+        if is_tls_failing and (obstacle := obstacles.unreadable_files(self.installation, self.texts)):
+            return obstacle
         if not self.member.responds:
             return listeners.connection_limit(self.installation)
         return None

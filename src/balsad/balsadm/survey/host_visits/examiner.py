@@ -33,7 +33,7 @@ from balsad.balsadm.survey.host_visits.bootstrap import read_bootstrap
 from balsad.balsadm.survey.host_visits.cause_search import CauseSearch
 from balsad.balsadm.survey.host_visits.data_check import DATA_MESSAGES, DataCheck
 from balsad.balsadm.survey.host_visits.failed_visits import evidence_of_failure, unknown_because
-from balsad.balsadm.survey.host_visits.installation_search import find_installation
+from balsad.balsadm.survey.host_visits.installation_search import find_installation, find_stopped_namesake
 from balsad.balsadm.survey.host_visits.logged_errors import (
     is_about_client_certificate,
     with_logged_error,
@@ -43,6 +43,7 @@ from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
     is_known_to_be_stopped,
 )
+from balsad.balsadm.survey.host_visits.rejected_clients import find_rejected_clients
 from balsad.balsadm.survey.host_visits.restarts import find_restarts
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, diagnose_member
@@ -115,6 +116,10 @@ class HostExaminer:
         host, diagnosis = installation.host, None
         if installation.server is not None and not member.health.is_serving:
             diagnosis = self._read_log(installation)
+        elif isinstance(problem, OnlyOtherMembers) and not member.health.is_running:
+            # The setting that has ended it may be the one by which it would be recognized.
+            if (namesake := find_stopped_namesake(member, installation)) is not None:
+                diagnosis = self._read_log(namesake)
 
         evidence = evidence_of_failure(self.texts, host, problem)
         lacks_settings = evidence.access is HostAccess.BLANK or isinstance(problem, OnlyOtherMembers)
@@ -133,7 +138,7 @@ class HostExaminer:
         return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
 
     def _examine_serving(self, installation: Installation) -> Visit:
-        """Look for the faults that a member does not show until its next start or its next large write."""
+        """Look for the faults that balsadm's own requests do not show: for other clients, or at the next start."""
         host = installation.host
         visit = Visit(
             evidence=replace(_read_settings_and_mounts(installation), is_running=True), installation=installation
@@ -141,6 +146,7 @@ class HostExaminer:
         if self.depth.is_thorough and installation.distribution_service is None:
             try:
                 visit = visit.with_evidence(restarts=find_restarts(host))
+                visit = visit.with_evidence(rejected_clients=find_rejected_clients(installation))
             except Problem as problem:
                 visit = visit.with_evidence(unread_files=unknown_because(self.texts, problem))
         reads_files = self.depth.is_thorough and not host.pod and installation.server is not None
@@ -214,6 +220,9 @@ def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosi
     """Build the result. Beside an obstacle, a logged error about the data is dropped: its repair would not help."""
     if evidence.obstacle is not None and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
         diagnosis = replace(diagnosis, message_id="")
+    is_explained = evidence.lacks_descriptors or evidence.configured_address is not None
+    if is_explained and not diagnosis.is_fatal:  # its warnings are only symptoms, and their advice leads away
+        diagnosis = replace(diagnosis, log_line="", message_id="")
     return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)
 
 

@@ -1,18 +1,22 @@
 """Finds a member's installation (its unit, container or pod), also if its host has a new address.
 
-A member that is not at its listed address is looked for on this machine and, if hosts may have exchanged addresses, on
-those of the other silent members. A match there counts only if that host lacks an address at which the member listens.
+A member that is not at its listed address is looked for on this machine, on the endpoints' hosts and, if hosts may have
+exchanged addresses, on those of the other silent members. A match there counts only if that host lacks an address at
+which the member listens or is listed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.model.host import hostname_of
+from balsad.balsadm.hosts.local_clusters import find_installed
+from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.hosts.transport.ssh import ssh_to
@@ -38,6 +42,12 @@ def find_installation(
     if has_new_address and installation.problem is not None and installation.server is None:
         # The operator may have put the new address into its settings already.
         return inspect_installation(known, settings, has_new_address=True)
+    has_never_started = member.health is Health.UNSTARTED or not member.has_id
+    if has_never_started and isinstance(installation.problem, OnlyOtherMembers):
+        # Its URL comes from `initial-cluster`. Its own settings may have another one, which is why it cannot start.
+        named = inspect_installation(known, settings, has_new_address=True)
+        if named.problem is None and _is_listed_in_own_settings(member, named):
+            return named
 
     if installation.problem is None:
         return installation
@@ -46,15 +56,50 @@ def find_installation(
         return installation
     for address in possible_new_hosts(member, installation.problem, facts):
         moved = inspect_installation(known, {**settings, "ssh": ssh_to(address)})
-        if moved.problem is None and listeners.addresses_if_moved(moved):
+        if moved.problem is None and _has_moved(member, moved):
             return moved
     return installation
+
+
+def _has_moved(member: MemberFacts, installation: Installation) -> bool:
+    return bool(listeners.addresses_if_moved(installation) or listeners.configured_address(member, installation))
+
+
+def addresses_in_settings(member: MemberFacts, installations: Iterable[Installation]) -> list[str]:
+    """List the hosts that `initial-cluster` in these installations has for the member, except the listed ones."""
+    listed = set(map(hostname_of, member.peer_urls))
+    addresses = []
+    for installation in installations:
+        for name, url in installation.server.initial_peers if installation.server else ():
+            if name == member.name and hostname_of(url) not in listed and not is_loopback(hostname_of(url)):
+                addresses.append(hostname_of(url))
+    return list(dict.fromkeys(addresses))
+
+
+def _is_listed_in_own_settings(member: MemberFacts, installation: Installation) -> bool:
+    """Whether the server is set up for this cluster. Another cluster's may have the same name."""
+    peers = installation.server.initial_peers if installation.server else []
+    return any(url in member.peer_urls for _, url in peers)
+
+
+def find_stopped_namesake(member: MemberFacts, unconfirmed: Installation) -> Installation | None:
+    """Find a stopped server on the member's host that is meant to be it. Only its log may be used. Raises Problem."""
+    for installed in find_installed(unconfirmed.host, with_containers=False):
+        server = installed.server
+        is_meant = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
+        if is_meant and not installed.is_running and (server.unit or server.manifest):
+            host = replace(unconfirmed.host, service=server.unit or unconfirmed.host.service, manifest=server.manifest)
+            return Installation(host=host, next_start=server)
+    return None
 
 
 def possible_new_hosts(member: MemberFacts, problem: Problem, facts: Facts) -> list[str]:
     """List the addresses at which to look for a member that was not found at its own."""
     if isinstance(problem, HostUnreachable):
-        return [_THIS_MACHINE]
+        listed = {hostname_of(url) for other in facts.members for url in (*other.peer_urls, *other.client_urls)}
+        # The operator may have named a host at its new address. If a member responds, the endpoints are just aliases.
+        given = [] if facts.responding else [hostname_of(url) for url in facts.endpoints]
+        return [_THIS_MACHINE, *(host for host in dict.fromkeys(given) if host not in listed and not is_loopback(host))]
     if not isinstance(problem, OnlyOtherMembers):
         return []
     # Another member's host has its address, so the hosts may have exchanged addresses.

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.addresses import SshAddress
 from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
@@ -21,8 +22,8 @@ from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_instal
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.network import assigned_addresses
-from balsad.balsadm.hosts.processes import count_sockets
+from balsad.balsadm.hosts.network import assigned_addresses, resolve_name
+from balsad.balsadm.hosts.processes import count_clients, count_sockets
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import Obstacle
@@ -45,6 +46,29 @@ def addresses_if_moved(installation: Installation) -> tuple[str, ...]:
     if set(needed) <= set(assigned):
         return ()
     return tuple(address for address in assigned if _is_external(address))
+
+
+def configured_address(member: MemberFacts, installation: Installation) -> str | None:
+    """Return the address to which both the host and the member's settings have moved, unlike the member list."""
+    server, host = installation.server, installation.host
+    if server is None or not server.peer_urls or not supervisor_of(host).runs_on_host(server):
+        return None
+    listed, new_url = set(map(hostname_of, member.peer_urls)), server.peer_urls[0]
+    has_listed_address = not listed.isdisjoint(map(hostname_of, server.peer_urls))
+    was_reached_at_listed_address = bool(host.ssh) and SshAddress.parse(host.ssh).host in listed
+    if not listed or has_listed_address or was_reached_at_listed_address or is_loopback(hostname_of(new_url)):
+        return None
+
+    machine = machine_of(host)
+    assigned = set(assigned_addresses(machine))
+
+    def is_assigned(name: str) -> bool:
+        return name in assigned or not assigned.isdisjoint(resolve_name(machine, name))
+
+    if any(map(is_assigned, listed)) or not is_assigned(hostname_of(new_url)):
+        return None
+    is_translated = member.health.is_running and machine.can_connect(member.peer_urls[0])
+    return None if is_translated else hostname_of(new_url)
 
 
 def other_settings(member: MemberFacts, installation: Installation) -> Obstacle:
@@ -91,16 +115,25 @@ def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
     return None
 
 
-def connection_limit(installation: Installation) -> Obstacle | None:
-    """Test whether a running member has as many connections as it accepts. etcd logs nothing about that."""
+def connection_limit(installation: Installation, *, is_responding: bool = False) -> Obstacle | None:
+    """Test whether a running member has as many connections as it accepts. etcd logs nothing about that.
+
+    The limit applies to each listener, so a member can be full and still respond on the loopback address.
+    """
     host, process = installation.host, installation.running
     if process is None:
         return None
     count, limit = count_sockets(machine_of(host), process.pid)
     if not limit or count < limit - _RESERVED_FILES:
         return None
+    listen_urls = process.flags.get("listen-client-urls", DEFAULT_LISTEN_URLS["listen-client-urls"]).split(",")
+    clients = count_clients(machine_of(host), process.pid, list(filter(None, map(_port_of, listen_urls))))
+    if is_responding and clients.total() < limit - _RESERVED_FILES:  # the other sockets are those of its peers
+        return None
     command = host.command_from_here(command_line("ss", "-tnp", "state", "established"))
-    facts = {"count": count, "limit": limit, "reserved": _RESERVED_FILES}
+    facts: dict[str, object] = {"count": count, "limit": limit, "reserved": _RESERVED_FILES}
+    for client, connections in clients.most_common(1):
+        facts |= {"variant": "client", "client": client, "connections": connections}
     return Obstacle(id="connection-limit", command=command, facts=facts)
 
 

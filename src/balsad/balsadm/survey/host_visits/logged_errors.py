@@ -29,6 +29,10 @@ _SETTINGS_MESSAGES: Final = frozenset(
     | {"listen-needs-ip", "tls-without-key-pair", "certificate-key-mismatch"}
 )
 """Exits that replacing the member's data would not prevent."""
+_JOIN_MESSAGES: Final = DATA_MESSAGES | {
+    *("member-count-unequal", "peer-urls-differ", "cluster-id-mismatch", "no-cluster-information"),
+}
+"""Exits that new data from `recover member` prevents."""
 _DATA_SETTINGS: Final = frozenset({"data-dir", "wal-dir"})
 """An error that names only these may be about the files there."""
 _BEFORE_DATA: Final = re.compile(r"failed to verify flags|error verifying flags|\b(tls|x509): ")
@@ -41,6 +45,8 @@ _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]
 def with_named_settings(diagnosis: MemberDiagnosis, server: EtcdServer | None, texts: Texts) -> MemberDiagnosis:
     """Add the settings that a fatal line names or quotes, and where they are stored."""
     if not diagnosis.is_fatal or diagnosis.message_id in DATA_MESSAGES or server is None or server.settings is None:
+        return diagnosis
+    if diagnosis.setting_places:  # its supervisor has named the place
         return diagnosis
     names = find_named_settings(diagnosis.log_line, server.settings)
     places = describe_places(texts, server.settings, names, server.source)
@@ -55,15 +61,19 @@ def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Hos
         log_command=diagnosis.log_command,
         logs_rejection=has_peer_of_unknown_ca,
         has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES,
+        has_early_certificate=diagnosis.message_id == "certificate-expired" and " is before " in diagnosis.log_line,
     )
     if not diagnosis.is_fatal:
         return evidence
+    error = diagnosis.log_line or diagnosis.state  # a killed process logs nothing
     return replace(
         evidence,
         has_failed=True,
         has_failed_on_settings=_is_about_settings(diagnosis),
+        has_failed_to_join=diagnosis.message_id in _JOIN_MESSAGES,
         setting_places=diagnosis.setting_places,
-        reason=diagnosis.log_line or diagnosis.state,  # a killed process logs nothing
+        fatal_error=error,
+        reason=error,
     )
 
 

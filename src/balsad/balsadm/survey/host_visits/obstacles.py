@@ -8,10 +8,11 @@ An `Installation` is the member's unit, container or pod: `running` is its proce
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
-from balsad.balsadm.base.next_command import Advice
+from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -23,7 +24,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
-from balsad.balsadm.hosts.path_access import require_path_access
+from balsad.balsadm.hosts.path_access import require_path_access, require_tls_files
 from balsad.balsadm.hosts.placement import denied_file
 from balsad.balsadm.hosts.programs import program_error
 from balsad.balsadm.hosts.rejoining import require_rejoins
@@ -79,12 +80,33 @@ def foreign_owner(host: MemberHost, message_id: str) -> Obstacle | None:
     """Find files of another user, if the member has logged that it cannot open one."""
     if message_id not in ("data-dir-not-accessible", "file-not-accessible") or not host.user:
         return None
-    for path in _directories(host):
-        if has_foreign_files(machine_of(host), path, host.user):
-            owner = host.user if ":" in host.user else f"{host.user}:"  # the colon selects the user's group
-            command = host.command_from_here(command_line("chown", "-R", owner, path))
-            return Obstacle(id="ownership", command=command, facts={"path": path, "user": host.user})
-    return None
+    paths = [path for path in _directories(host) if has_foreign_files(machine_of(host), path, host.user)]
+    if not paths:
+        return None
+    owner = host.user if ":" in host.user else f"{host.user}:"  # the colon selects the user's group
+    command = host.command_from_here(command_line("chown", "-R", owner, *paths))
+    return Obstacle(id="ownership", command=command, facts={"path": ", ".join(paths), "user": host.user})
+
+
+def denied_access(installation: Installation, message_id: str, texts: Texts) -> Obstacle | None:
+    """Find all that the member's user cannot open, in its data and among its other files, with one command for both."""
+    files = unreadable_files(installation, texts)
+    # etcd exits at the first file, so its log says nothing about the data.
+    data = foreign_owner(installation.host, message_id if files is None else "file-not-accessible")
+    if data is None or files is None:
+        return data or files
+    facts = {**data.facts, **files.facts, "variant": "and-files"}
+    return replace(data, command=chain(data.command, files.command), facts=facts)
+
+
+def unreadable_files(installation: Installation, texts: Texts) -> Obstacle | None:
+    """Find the certificates and other files that the member's user cannot read."""
+    return _refusal_of(installation, texts, require_path_access)
+
+
+def missing_files(installation: Installation, texts: Texts) -> Obstacle | None:
+    """Find the certificates and keys that do not exist. Call it only after an exit: a start script may create them."""
+    return _refusal_of(installation, texts, require_tls_files)
 
 
 def denied_in_pod(host: MemberHost) -> Obstacle | None:
@@ -108,17 +130,24 @@ def broken_program(installation: Installation) -> Obstacle | None:
 
 def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
     """Run the checks that the repairs, too, require of a member before they start it."""
-    supervisor = supervisor_of(installation.host)
+    return _refusal_of(installation, texts, _require_startable)
+
+
+def _require_startable(installation: Installation) -> None:
+    supervisor_of(installation.host).require_startable()
+    require_rejoins(installation, {}, ())
+    require_program(installation)
+
+
+def _refusal_of(installation: Installation, texts: Texts, check: Callable[[Installation], None]) -> Obstacle | None:
+    """Run a check, and return its refusal as an obstacle."""
     try:
-        supervisor.require_startable()
-        require_path_access(installation)
-        require_rejoins(installation, {}, ())
-        require_program(installation)
+        check(installation)
     except HostUnreachable:
         raise
     except Problem as problem:
         commands = commands_of(problem)
-        command = commands[0] if commands else supervisor.log_command()
+        command = commands[0] if commands else supervisor_of(installation.host).log_command()
         reason = texts(f"problem.{problem.id}", **problem.facts)
         return setting_obstacle(reason, command)
     return None

@@ -263,6 +263,7 @@ ETCD_PHRASES: Final[dict[str, tuple[str, ...]]] = {
     ),
     "v2-proxy-removed": ("v2 http proxy has already been deprecated",),
     # Warnings of a running member.
+    "many-files": ("80% of the file descriptor limit is used", "80% of file descriptors are used"),
     "many-watches": ("a client has many open watches on one stream",),
     "clock-differs": ("the clock difference against peer", "prober found high clock drift"),
     "disk-slow": (

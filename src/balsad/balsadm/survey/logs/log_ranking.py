@@ -4,7 +4,7 @@ Current messages precede past ones. A message is past if the member has started 
 it was last logged an hour before the end of the log and is neither an exit nor an alarm. Each of the two groups is
 ordered by `_Rank`. Of two messages with the same rank, the more recent comes first.
 
-`balsadm explain` calls `rank_messages`. `member_log.py` needs a single line, and calls the two `find_` functions.
+`balsadm explain` calls `rank_messages`. `member_log.py` needs a single line, and calls the `find_` functions.
 """
 
 from __future__ import annotations
@@ -26,8 +26,13 @@ _DISTINCT_LINES_MAX: Final = 20_000
 """Bounds the time of the search. Beyond it, an earlier line is searched only if it is fatal."""
 _LINE_CHARACTERS_MAX: Final = 20_000
 
-_FATAL: Final = re.compile(r'"level": ?"(?:fatal|panic)"|\bpanic: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE)
+_FATAL: Final = re.compile(
+    r'"level": ?"(?:fatal|panic)"|\bpanic: |^fatal error: | C \| |\t(?:fatal|panic)\t', re.IGNORECASE
+)
 """A fatal line: in a JSON log, from the Go runtime, in a log of etcd 3.4, in the console format."""
+_OF_SYSTEMD: Final = re.compile(r"\S+\.service: |(?:Start(?:ing|ed)|Stopp(?:ing|ed)|Failed to start) ")
+_NO_CAUSE: Final = re.compile(r'"level": ?"(?:info|debug)"| [DIN] \| |\t(?:info|debug)\t|\.go:\d+ \+0x|^\w+ +0x\w+$')
+"""Routine lines in those formats, and the end of a stack trace."""
 _NOT_STARTED: Final = re.compile(
     r"(failed to verify|error verifying) flags|flag provided but not defined|invalid (boolean )?value .* for "
     r"|unexpected error setting up "
@@ -268,6 +273,16 @@ def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:
     if first.is_past or first.rank in (_Rank.REQUEST, _Rank.ROUTINE):
         return None
     return LoggedError(first.line, first.message.id, is_fatal=False)
+
+
+def find_last_words(lines: Sequence[str]) -> LoggedError | None:
+    """The last line of a run that has failed without a fatal line, as when a start script or the loader gives up."""
+    for line in reversed(lines):
+        if line.strip() and not _OF_SYSTEMD.match(line):
+            # A known message that is no exit, such as a lost peer, only happens to be the last.
+            is_cause = not _NO_CAUSE.search(line) and not find_messages(line[:_LINE_CHARACTERS_MAX])
+            return LoggedError(line, None, is_fatal=True) if is_cause else None
+    return None
 
 
 def find_repeated_stop(lines: Sequence[str]) -> LoggedError | None:

@@ -20,11 +20,11 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.report import Brief, Detail, Indented, Item, NextStep
 from balsad.balsadm.output.terminal import printable
-from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_repeated_stop
+from balsad.balsadm.survey.logs.log_ranking import LoggedError, find_last_error, find_last_words, find_repeated_stop
 from balsad.balsadm.texts import Note, Texts
 
 if TYPE_CHECKING:
-    from balsad.balsadm.hosts.supervisors.interface import MemberState
+    from balsad.balsadm.hosts.supervisors.interface import MemberState, StartFault
 
 _LOG_LINES: Final = 300
 """Enough to reach the message of a Go panic, which its stack traces follow."""
@@ -70,8 +70,9 @@ class MemberDiagnosis:
 
     @property
     def explained_id(self) -> str:
-        """`message_id`, unless its explanation would only refer to the line itself."""
-        return "" if self.message_id == "start-failed" else self.message_id
+        """`message_id`, unless its explanation would say less than the line itself."""
+        is_path_named = self.message_id == "unit-not-started" and bool(self.setting_places)
+        return "" if self.message_id == "start-failed" or is_path_named else self.message_id
 
 
 def describe_diagnoses(
@@ -84,8 +85,7 @@ def describe_diagnoses(
     """
     by_cause: dict[str, list[MemberDiagnosis]] = {}
     for diagnosis in diagnoses:
-        cause = diagnosis.explained_id or without_time(diagnosis.log_line) or diagnosis.state
-        by_cause.setdefault(cause, []).append(diagnosis)
+        by_cause.setdefault(_cause_of(diagnosis), []).append(diagnosis)
 
     items: list[Item] = []
     for group in by_cause.values():
@@ -96,7 +96,7 @@ def describe_diagnoses(
                 items.append(Note("diagnosis.unread", {"member": diagnosis.member, "reason": diagnosis.error}))
         line = without_time(first.log_line)
         if line and (line not in known or len(by_cause) > 1):
-            items.append(Brief(Note("diagnosis.logs", {"members": members, "line": line})))
+            items.append(Brief(_quote(group)))
         elif first.state and not line:
             items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
         if first.explained_id:
@@ -108,6 +108,24 @@ def describe_diagnoses(
         elif first.log_command and first.log_command not in known and (line or not has_way_out):
             items.append(Indented(NextStep.of("diagnosis.log-of", first.log_command, member=first.member)))
     return items
+
+
+def describe_deaths(diagnoses: Sequence[MemberDiagnosis], *, known: Collection[Advice] = ()) -> list[Item]:
+    """Quote the lines with which members have died, unless they are `known`. Each cause is quoted once."""
+    by_cause: dict[str, list[MemberDiagnosis]] = {}
+    for diagnosis in diagnoses:
+        if diagnosis.is_fatal and diagnosis.log_line and without_time(diagnosis.log_line) not in known:
+            by_cause.setdefault(_cause_of(diagnosis), []).append(diagnosis)
+    return [Brief(_quote(group)) for group in by_cause.values()]
+
+
+def _cause_of(diagnosis: MemberDiagnosis) -> str:
+    return diagnosis.explained_id or without_time(diagnosis.log_line) or diagnosis.state
+
+
+def _quote(group: Sequence[MemberDiagnosis]) -> Note:
+    members = ", ".join(diagnosis.member for diagnosis in group)
+    return Note("diagnosis.logs", {"members": members, "line": without_time(group[0].log_line)})
 
 
 def _evidence(diagnosis: MemberDiagnosis) -> Iterator[Note]:
@@ -132,6 +150,8 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         lines = supervisor.log(_LOG_LINES)
     except Problem as problem:
         return replace(diagnosis, error=_safe(texts.reason(problem.id, problem.facts)))
+    if state.start_fault is not None:  # the last run has not reached etcd, so its lines are those of an earlier one
+        return _explain_start_fault(diagnosis, state.start_fault, texts)
     diagnosis = with_log(diagnosis, lines)
     if diagnosis.running or diagnosis.log_line:
         return diagnosis
@@ -143,12 +163,23 @@ def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosi
     return _with_error(diagnosis, find_last_error(lines, is_running=diagnosis.running))
 
 
+def _explain_start_fault(diagnosis: MemberDiagnosis, fault: StartFault, texts: Texts) -> MemberDiagnosis:
+    return replace(
+        diagnosis,
+        log_line=_safe(texts(f"start-fault.{fault.cause}", path=fault.path)),
+        message_id="unit-not-started",
+        is_fatal=True,
+        setting_places=_safe(texts("setting.in-supervisor", source=fault.source, key=fault.key)),
+    )
+
+
 def _explain_silent_exit(diagnosis: MemberDiagnosis, state: MemberState, lines: Sequence[str]) -> MemberDiagnosis:
     """Add what is known of a member that has logged no error, because it was killed or stopped, or never ran."""
     if state.last_exit:
         diagnosis = replace(diagnosis, state=f"{diagnosis.state}, {state.last_exit}")
     if not state.exit_message_id:
-        return _with_error(diagnosis, find_repeated_stop(lines))
+        last_words = find_last_words(lines) if state.has_exited_with_error else None
+        return _with_error(diagnosis, last_words or find_repeated_stop(lines))
     # The start of an intact member also times out while there is no quorum.
     return replace(diagnosis, message_id=state.exit_message_id, is_fatal=state.exit_message_id != "unit-timeout")
 

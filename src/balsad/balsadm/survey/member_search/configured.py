@@ -25,6 +25,8 @@ def configured_members(session: ClusterSession) -> list[KnownMember]:
             if peer_url:
                 by_name[name] = KnownMember(name=name, peer_urls=(peer_url,))
     # A member's own settings win, because `initial-cluster` on another host may have its old address.
+    own_urls = {url for server in servers for url in server.peer_urls}
+    by_name = {name: member for name, member in by_name.items() if own_urls.isdisjoint(member.peer_urls)}  # misnamed
     for server in servers:
         by_name[server.name] = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
     return [by_name[name] for name in sorted(by_name)]

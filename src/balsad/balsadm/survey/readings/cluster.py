@@ -158,6 +158,7 @@ class CertificateFacts:
 
     about: str
     expires_at: float
+    starts_at: float | None = None
     names: tuple[str, ...] = ()
     host: str = ""
     is_for_host: bool = True
@@ -230,6 +231,8 @@ class Unread:
     reason: str
     is_fault: bool = True
     """False if the source was skipped or is not configured."""
+    is_replaced_data: bool = False
+    """Whether it is the data from before a recent restore by hand, which was not found."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -383,9 +386,20 @@ class Facts:
         return [certificate for certificate in self.certificates if certificate.expires_at <= self.now]
 
     @property
+    def early_certificates(self) -> list[CertificateFacts]:
+        """Those that are not valid yet, by this machine's clock."""
+        return [item for item in self.certificates if item.starts_at is not None and item.starts_at > self.now]
+
+    @property
     def has_missed_copies(self) -> bool:
         """Whether a copy has, or may have, writes that the cluster lacks."""
         return any(copy.needs_decision for copy in self.copies)
+
+    @property
+    def may_lack_keys(self) -> bool:
+        """Whether a loss is possible, but not proven: a copy has keys of its own, or replaced data was not found."""
+        has_own_keys = any(copy.is_possible_loss for copy in self.copies)
+        return has_own_keys or any(unread.is_replaced_data for unread in self.unread)
 
     def copy_named(self, name: str) -> DataCopy | None:
         return next((copy for copy in self.copies if copy.name == name), None)

@@ -11,7 +11,7 @@ directory is *settled*: later surveys do not ask again.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from typing import TYPE_CHECKING, Final
@@ -168,6 +168,15 @@ class DataCopy(_Content):
     def fields(self) -> dict[str, object]:
         """For JSON output."""
         return {"name": self.name, "kind": self.kind.value, "revision": self.revision, "is_damaged": self.is_damaged}
+
+
+def with_distinct_keys(copies: Sequence[DataCopy]) -> list[DataCopy]:
+    """Leave out each copy whose own keys another one has too. A restore by hand leaves such a copy on every host."""
+    distinct: list[DataCopy] = []
+    for copy in sorted(copies, key=lambda copy: (not copy.is_trusted, -len(copy.own_keys), -copy.revision)):
+        if not any(set(copy.own_keys) <= set(named.own_keys) for named in distinct):
+            distinct.append(copy)
+    return distinct
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -77,6 +77,18 @@ class Restarts:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RejectedClients:
+    """A serving member rejects other clients. `cause` selects the text `situation.clients-rejected.CAUSE`."""
+
+    cause: str
+    command: Advice
+    """What shows those clients."""
+    clients: tuple[str, ...] = ()
+    """Their addresses, if the cause is their certificates."""
+    facts: Mapping[str, object] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Bootstrap:
     """The settings with which a member without data would form a cluster. The token is never shown."""
 
@@ -115,12 +127,18 @@ class HostEvidence:
     """Whether its last run ended with a fatal error."""
     has_failed_on_settings: bool = False
     """Whether that error is known to have nothing to do with its data."""
+    has_failed_to_join: bool = False
+    """Whether that error is about its data, or about its place in the cluster."""
+    fatal_error: str = ""
+    """The line of that error or, without one, the state of its supervisor."""
     setting_places: str = ""
     """Where the settings are stored that this error names."""
     logs_rejection: bool = False
     """Whether it logs that a peer's certificate is from an unknown CA."""
     has_bad_certificate: bool = False
     """Whether it logs that a certificate has expired or lacks an address."""
+    has_early_certificate: bool = False
+    """Whether that certificate is not valid yet, by its host's clock."""
     log_command: str = ""
     stop_command: str = ""
     """The command that stops it. It is set only together with `data_of` or `skips_entries`."""
@@ -130,7 +148,11 @@ class HostEvidence:
     """The name in its settings. The member list has it only once the member has joined."""
     peer_listen_urls: tuple[str, ...] = ()
     addresses_after_move: tuple[str, ...] = ()
-    """The host's addresses, only if it no longer has the one at which the member listens."""
+    """The host's addresses, only if it no longer has the one at which the member listens or is listed."""
+    configured_address: str | None = None
+    """Set if its host has moved, and its own settings already have this new address."""
+    suggested_address: str | None = None
+    """The address that another member's `initial-cluster` has for it, if that is not the listed one."""
     bootstrap: Bootstrap | None = None
     """It is read only for a member that does not serve."""
     forces_new_cluster: bool = False
@@ -168,6 +190,7 @@ class HostEvidence:
     full_disk: Obstacle | None = None
     """Set if its disk is full, so that it exits when one of its files must grow."""
     restarts: Restarts | None = None
+    rejected_clients: RejectedClients | None = None
 
     @property
     def has_empty_store(self) -> bool:
@@ -183,6 +206,18 @@ class HostEvidence:
             return self.lacks_log and self.has_empty_store and not position.members
         # The first members are entries of term 1. A restored member's log begins with a snapshot instead.
         return position.term <= 1 and not position.begins and position.db_index <= position.index
+
+    @property
+    def has_died_before_joining(self) -> bool:
+        """Whether an error has ended its first start. The empty db file that this leaves is no damage."""
+        has_no_keys = self.data is DataState.MISSING or self.has_only_bootstrap_data
+        return has_no_keys and self.has_failed and not self.has_failed_to_join and not self.is_running
+
+    @property
+    def lacks_descriptors(self) -> bool:
+        """Whether it has as many connections as it accepts, even if it responds to balsadm."""
+        is_blocked = self.obstacle is not None and self.obstacle.id == "connection-limit"
+        return is_blocked or (self.rejected_clients is not None and self.rejected_clients.cause == "descriptors")
 
     @property
     def is_hidden_from_clients(self) -> bool:

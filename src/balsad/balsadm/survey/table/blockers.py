@@ -37,6 +37,7 @@ from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Situation,
     SituationId,
+    offered,
     repaired_by,
 )
 from balsad.balsadm.survey.table.start_order import first_to_start
@@ -94,13 +95,19 @@ def invalid_certificates(case: Case) -> Iterator[Situation]:
     for member in case.having(Condition.STOPPED, Condition.WITHOUT_DATA):
         if member.name in expired:
             affected.append(member)
-    if affected:
-        yield repaired_by(RenewCertificates(facts.has_expired_ca), SituationId.CERTIFICATES, *names_of(affected))
+    if not affected:
+        return
+    renewal = RenewCertificates(facts.has_expired_ca)
+    is_early = bool(facts.early_certificates) or any(member.host.has_early_certificate for member in affected)
+    if is_early and not expired:  # a clock may be wrong, and would also give new certificates wrong dates
+        yield offered(renewal, SituationId.CERTIFICATES, *names_of(affected)).with_facts(variant="early")
+    else:
+        yield repaired_by(renewal, SituationId.CERTIFICATES, *names_of(affected))
 
 
 def _has_invalid_certificate(case: Case, unconnected: Sequence[MemberFacts]) -> bool:
     facts = case.facts
-    if facts.has_expired_ca or facts.expired_certificates:
+    if facts.has_expired_ca or facts.expired_certificates or facts.early_certificates:
         return True
     if not all(certificate.is_for_host for certificate in facts.certificates):
         return True

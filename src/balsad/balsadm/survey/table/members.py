@@ -16,6 +16,7 @@ from typing import Final
 from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
+from balsad.balsadm.survey.readings.host import RejectedClients
 from balsad.balsadm.survey.table.actions import (
     AddOnHost,
     Operate,
@@ -27,12 +28,12 @@ from balsad.balsadm.survey.table.actions import (
     UnsetForce,
 )
 from balsad.balsadm.survey.table.case import (
-    ADDRESS,
     Case,
     gone_flag,
     names_of,
 )
 from balsad.balsadm.survey.table.member_condition import Condition
+from balsad.balsadm.survey.table.moved_hosts import address_command
 from balsad.balsadm.survey.table.rebuilds import member_entries
 from balsad.balsadm.survey.table.situation import (
     Question,
@@ -92,7 +93,7 @@ def lost_hosts(case: Case) -> Iterator[Situation]:
             SituationId.BLANK if member in case.having(Condition.BLANK) else SituationId.ABSENT,
             (member.name,),
             command=recover_with(*gone_flag([member])),
-            otherwise=recover_with("--address", f"{member.name}={ADDRESS}"),
+            otherwise=address_command(case, [member]),
             action=RemoveLost(member.name) if member.name in case.answers.gone else None,
             question=Question.LOST,
         )
@@ -175,6 +176,20 @@ def restarting(case: Case) -> Iterator[Situation]:
         restart = balsadm("restart", *names)
         by_cause[restarts.cause] = replace(first, members=names, otherwise=restart)
     yield from by_cause.values()
+
+
+def rejected_clients(case: Case) -> Iterator[Situation]:
+    """Name the clients that serving members reject. Members with the same cause share a situation."""
+    by_cause: dict[str, list[tuple[MemberFacts, RejectedClients]]] = {}
+    for member in case.having(Condition.SERVING):
+        if (rejected := member.host.rejected_clients) is not None:
+            by_cause.setdefault(rejected.cause, []).append((member, rejected))
+    for cause, group in by_cause.items():
+        _, first = group[0]
+        clients = ", ".join(sorted({client for _, rejected in group for client in rejected.clients}))
+        names = tuple(member.name for member, _ in group)
+        facts = {"client": "-", **first.facts, "variant": cause, "clients": clients}
+        yield Situation(SituationId.CLIENTS_REJECTED, names, first.command, facts=facts)
 
 
 def healthy_or_unexplained(case: Case) -> Iterator[Situation]:

@@ -1,7 +1,7 @@
 """The rule for hosts that no longer have their members' addresses, as after a new DHCP lease.
 
 The rule first advises `recover --address n1=10.0.0.7`. It has an action once the operator has given that answer, and
-the survey has found the member there (`has_new_address`).
+the survey has found the member there (`has_new_address`). `recover` adds the `known_addresses` to the answers itself.
 """
 
 from __future__ import annotations
@@ -10,7 +10,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.base.next_command import NextCommand
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.table.actions import (
     MoveToAddress,
     RecoverQuorum,
@@ -20,7 +21,7 @@ from balsad.balsadm.survey.table.case import (
     Case,
     names_of,
 )
-from balsad.balsadm.survey.table.member_condition import Condition, has_new_address
+from balsad.balsadm.survey.table.member_condition import Answers, Condition, has_new_address
 from balsad.balsadm.survey.table.situation import (
     Question,
     Situation,
@@ -47,18 +48,42 @@ def changed_addresses(case: Case) -> Iterator[Situation]:
         yield situation
 
 
-def _ask_for_addresses(case: Case, members: Sequence[MemberFacts]) -> Situation:
+def known_addresses(facts: Facts, answers: Answers) -> dict[str, str]:
+    """Return the new addresses for which the operator need not be asked, by member.
+
+    A member's own settings are the operator's word. A host's only address counts once the operator has said that other
+    hosts have moved: until then, the right repair may be to give it back its old one.
+    """
+    known = {}
+    for member in facts.members:
+        host = member.host
+        if host.configured_address is not None:
+            known[member.name] = host.configured_address
+        elif len(host.addresses_after_move) == 1 and answers.addresses.keys() - answers.gone and not facts.has_quorum:
+            known[member.name] = host.addresses_after_move[0]
+    return {name: address for name, address in known.items() if name not in answers.gone}
+
+
+def address_command(case: Case, members: Sequence[MemberFacts]) -> NextCommand:
+    """Return `recover --address` for these members, with each address that is known."""
     entries = [f"{member.name}={_proposed_address(case, member)}" for member in members]
-    command = recover_with("--address", ",".join(entries))
+    return recover_with("--address", ",".join(entries))
+
+
+def _ask_for_addresses(case: Case, members: Sequence[MemberFacts]) -> Situation:
+    command = address_command(case, members)
     return Situation(SituationId.ADDRESS_CHANGED, names_of(members), command, question=Question.ADDRESS)
 
 
 def _proposed_address(case: Case, member: MemberFacts) -> str:
-    """Return the operator's answer, else the host's only address, else a placeholder."""
-    if member.name in case.answers.addresses:
+    """Return the operator's answer unless it has just failed, else what the hosts show, else a placeholder."""
+    host = member.host
+    if has_new_address(member, case.answers):
         return case.answers.addresses[member.name]
-    if len(member.host.addresses_after_move) == 1:
-        return member.host.addresses_after_move[0]
+    if len(host.addresses_after_move) == 1:
+        return host.addresses_after_move[0]
+    if host.suggested_address is not None and host.suggested_address != case.answers.new_host_of(member.name):
+        return host.suggested_address
     return ADDRESS
 
 

@@ -5,6 +5,7 @@
     its host was not visited, or its data not opened       `recover`, which reads more
     its host rejects the login                             get access
     its host is unreachable, or has no server              offer to remove the entry; its URL may be mistyped
+    an error has ended its first start                     correct that, and start it
     the server there has damaged or foreign data           `recover member`
     it runs, and has served or its files are unreadable    show its log
     it is stopped, and has served                          `recover member`
@@ -65,6 +66,11 @@ def _nameless_member(member: MemberFacts) -> Situation:
         return offered(removal, SituationId.UNSTARTED, member.name)
 
     joining = RecoverMember(name, member.peer_urls[0])
+    if host.has_died_before_joining and host.bootstrap is not None:
+        # `recover member` refuses a server with another name than the list has at its peer URL.
+        otherwise = joining.line if name == member.name or not member.has_name else ""
+        start = host.bootstrap.start_command
+        return Situation(SituationId.UNJOINED, names, start, otherwise, facts={"variant": "error"})
     # A server is set up there. With damaged data, or that of another cluster, it can never join by itself.
     if member.stranger is not None or host.data in (DataState.DAMAGED, DataState.OUTDATED):
         return repaired_by(joining, SituationId.WITHOUT_DATA, member.name)

@@ -74,6 +74,7 @@ class SituationId(StrEnum):
     REMOVED = "removed"
     DISK_FULL = "disk-full"
     RESTARTING = "restarting"
+    CLIENTS_REJECTED = "clients-rejected"
     HEALTHY = "healthy"
     UNEXPLAINED = "unexplained"
     PERSISTS = "persists"

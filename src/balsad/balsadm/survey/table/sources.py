@@ -22,7 +22,6 @@ from balsad.balsadm.survey.table.actions import (
     RestoreCopy,
 )
 from balsad.balsadm.survey.table.case import (
-    ADDRESS,
     INTACT,
     NOT_EXAMINED,
     STARTABLE,
@@ -31,6 +30,7 @@ from balsad.balsadm.survey.table.case import (
     names_of,
 )
 from balsad.balsadm.survey.table.member_condition import Condition
+from balsad.balsadm.survey.table.moved_hosts import address_command
 from balsad.balsadm.survey.table.situation import (
     RECOVER,
     Question,
@@ -89,7 +89,7 @@ def needs_thorough_survey(case: Case) -> Iterator[Situation]:
 def absent_majority(case: Case) -> Iterator[Situation]:
     """Ask whether the unreachable and blank hosts are lost for good, or only have new addresses."""
     lost = names_of(case.lost)
-    readdress = recover_with("--address", ",".join(f"{name}={ADDRESS}" for name in lost))
+    readdress = address_command(case, case.lost)
     if len(lost) == len(case.facts.members):  # no host is left to rebuild on
         restore = RestoreCopy("BACKUP", members=("NAME=URL",))
         yield Situation(SituationId.OUT_OF_REACH, lost, readdress, restore.line, question=Question.ADDRESS)

@@ -31,6 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "certs.done": "Replaced {count} certificate {count:file|files}; {handshakes} TLS {handshakes:handshake|handshakes} succeeded.",
     "certs.nothing": "No certificate needs to be replaced.",
     "certs.update-clients": "Copy the new CA certificate {file} to all other clients and restart them. Their current copy is valid only until {date}.",
+    "certs.other-clients": "Applications have certificates of their own, which may have expired too. `balsadm doctor` names the clients that etcd keeps rejecting.",
     "certs.client-file": "kube-apiserver reads the CA from {file} at start: make sure that this file has the new CA, then restart kube-apiserver.",
     "certs.replaced-unverified": "The certificate files were replaced, but verification failed. The previous versions are kept as FILE.before-{stamp}.",
     "problem.certs-no-access": "The members are healthy, but this machine cannot connect to {endpoints}, which the rolling restart needs. Run the command again on a member's host, or with --endpoints, --cacert, --cert and --key.",

@@ -37,7 +37,7 @@ TEXTS: Final[dict[str, str]] = {
     "write-loss.history": "Lost writes: {members:and} {members:has|have} another history. Any keys that only it has remain in the old data.",
     "write-loss.same-keys": "The separate history of {members:and} is given up. When it was compared, it had no key of its own.",
     "state-loss.own": "Any lease, user or role that only {members:and} {members:has|have} is lost.",
-    "copy.only": "Only {name} has {count:,} {count:key|keys}:",
+    "copy.only": "{count:,} {count:key is|keys are} only in {name}:",
     "copy.own": "{name} has {count:,} {count:key|keys} of its own: {prefixes}.",
     "copy.own-and-leased": "{name} has {count:,} {count:key|keys} of its own: {prefixes}; and {leased:,} with {leased:a lease|leases}.",
     "copy.own-leased": "{name} has no key of its own, except {leased:,} with {leased:a lease|leases}.",

@@ -31,6 +31,7 @@ TEXTS: Final[dict[str, str]] = {
     "certs.done": "已替换 {count} 个证书文件；{handshakes} 次 TLS 握手验证成功。",
     "certs.nothing": "没有需要替换的证书。",
     "certs.update-clients": "请将新的 CA 证书 {file} 复制到所有其他客户端并重启它们。它们现有的副本有效期只到 {date}。",
+    "certs.other-clients": "应用程序有各自的证书，它们也可能已过期。`balsadm doctor` 会列出 etcd 持续拒绝的客户端。",
     "certs.client-file": "kube-apiserver 在启动时从 {file} 读取 CA：请确认该文件已是新的 CA，然后重启 kube-apiserver。",
     "certs.replaced-unverified": "证书文件已替换，但验证失败。旧版本保留为 FILE.before-{stamp}。",
     "problem.certs-no-access": "成员均健康，但本机无法连接 {endpoints}，而滚动重启需要该连接。请在成员的主机上再次运行该命令，或加上 --endpoints、--cacert、--cert 和 --key。",

@@ -26,12 +26,12 @@ from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
-from balsad.balsadm.hosts.supervisors.interface import LIFE_EVENTS, LOG_LINES, MemberState, RestartRecord, Scan
+from balsad.balsadm.hosts.supervisors.interface import LIFE_EVENTS, LOG_LINES, Denial, MemberState, RestartRecord, Scan
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
-from balsad.balsadm.hosts.supervisors.systemd.unit_start import find_denied_path, require_startable
+from balsad.balsadm.hosts.supervisors.systemd.unit_start import find_denied_paths, find_start_fault, require_startable
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -44,6 +44,8 @@ _PROBE: Final = _DEPENDENTS + load_script(__name__, "probe.sh")
 CONTROL: Final = _DEPENDENTS + load_script(__name__, "control.sh")
 
 _EXIT_CODES_OF_SYSTEMD: Final = range(200, 246)
+_EXIT_CODE_OF_SIGNALS: Final = 128
+"""A start script adds it to the number of the signal that has ended its child."""
 _MESSAGE_IDS: Final = {"oom-kill": "out-of-memory", "timeout": "unit-timeout"}
 
 
@@ -76,7 +78,9 @@ class SystemdSupervisor(ShellSupervisor):
         is_unstarted = detail == "resources" or (detail == "exit-code" and status in _EXIT_CODES_OF_SYSTEMD)
         message_id = "unit-not-started" if is_unstarted else _MESSAGE_IDS.get(detail, "")
         is_running, description = report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})"
-        return MemberState(is_running, description, last_exit.get(detail, ""), message_id)
+        fault = find_start_fault(self.host, report) if detail == "exit-code" and not is_running else None
+        has_given_up = detail == "exit-code" and status < _EXIT_CODE_OF_SIGNALS
+        return MemberState(is_running, description, last_exit.get(detail, ""), message_id, fault, has_given_up)
 
     def liveness_without_process(self) -> Liveness:
         report = unit.Report(self._run("unit_state"))
@@ -132,8 +136,8 @@ class SystemdSupervisor(ShellSupervisor):
     def require_startable(self) -> None:
         require_startable(self.host)
 
-    def denied_path(self, paths: Sequence[str]) -> str | None:
-        return find_denied_path(self.host, paths)
+    def denied_paths(self, paths: Sequence[str]) -> dict[str, Denial]:
+        return find_denied_paths(self.host, paths)
 
     def change_files(self, files: Sequence[FileChange], stamp: str, *, undo: bool = False) -> None:
         super().change_files(files, stamp, undo=undo)

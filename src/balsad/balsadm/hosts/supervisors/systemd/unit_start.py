@@ -12,6 +12,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.supervisors.interface import Denial, StartFault
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -21,6 +22,8 @@ _Test = tuple[str, Sequence[str]]
 _SCRIPT: Final = load_script(__name__, "start.sh")
 _MAPPINGS: Final = ("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths")
 _CREATED: Final = ("StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory", "ExecStartPre")
+_FAILED_COMMAND: Final = re.compile(r"\{ path=(?P<path>.*?) ; .* ; ignore_errors=no ; .* ; status=(?P<status>20[03])\b")
+_DENIAL: Final = re.compile(r"(?m)^(directory|owner|mode) (/.*)$")
 
 
 def require_startable(host: MemberHost) -> None:
@@ -38,7 +41,25 @@ def require_startable(host: MemberHost) -> None:
         raise Problem("unit-cannot-start", code=REFUSED, **facts)
 
 
-def find_denied_path(host: MemberHost, paths: Sequence[str]) -> str | None:
+def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None:
+    """Name the path behind a last exit with 200/CHDIR or 203/EXEC. Raises Problem.
+
+    systemd's own line would mislead: it names the program if the directory or a script's interpreter is missing.
+    """
+    for key in ("ExecStartPre", "ExecStart"):
+        for line in report.lines[key]:
+            if not (failed := _FAILED_COMMAND.match(line)):
+                continue
+            if failed["status"] == "200":
+                key, call = "WorkingDirectory", ("directory_fault", report["WorkingDirectory"].lstrip("!-") or "/")
+            else:
+                call = ("program_fault", failed["path"])
+            cause, _, path = machine_of(host).run(_SCRIPT.call(*call)).partition(" ")
+            return StartFault(cause=cause, path=path, source=host.service, key=key)
+    return None
+
+
+def find_denied_paths(host: MemberHost, paths: Sequence[str]) -> dict[str, Denial]:
     """Test paths with the user and the groups of the unit. Raises Problem."""
     machine = machine_of(host)
     report = unit.Report(machine.run(_SCRIPT.call("systemctl", "show", "--", host.service)))
@@ -47,9 +68,10 @@ def find_denied_path(host: MemberHost, paths: Sequence[str]) -> str | None:
         r"flags=[^;]*(privileged|setuid)", report["ExecStartEx"]
     )
     if not report["User"] or has_other_view or is_privileged:
-        return None
+        return {}
     identity = {"user": report["User"], "group": report["Group"], "groups": report["SupplementaryGroups"]}
-    return machine.run(_SCRIPT.call("denied_path", *paths, **identity)) or None
+    output = machine.run(_SCRIPT.call("denied_paths", *paths, **identity))
+    return {path: Denial(kind) for kind, path in _DENIAL.findall(output)}
 
 
 def _unit_tests(report: unit.Report) -> Iterator[_Test]:

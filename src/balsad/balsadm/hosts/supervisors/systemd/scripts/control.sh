@@ -46,7 +46,10 @@ stop_etcd() { stop_unit; }
 start_etcd() { start_unit; }
 restart_etcd() { restart_unit; }
 
-unit_state() { systemctl show -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus -p Job -- "$unit"; }
+unit_state() {
+    systemctl show -p ActiveState -p SubState -p Result -p MainPID -p ExecMainStatus -p Job \
+        -p ExecStartPre -p ExecStart -p WorkingDirectory -- "$unit"
+}
 unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
 # etcd responds to clients a moment before it reports that it is ready.
 unit_restarts() {
