@@ -46,7 +46,7 @@ from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers
-from balsad.balsadm.survey.table.moved_hosts import known_addresses
+from balsad.balsadm.survey.table.moved_hosts import with_implied_addresses
 from balsad.balsadm.survey.table.situation import RECOVER, Question, Situation, SituationId
 from balsad.balsadm.texts import Note
 
@@ -176,8 +176,7 @@ class Recovery:
         ):
             raise report.failure
         self._note_replacements(report)
-        addresses = {**known_addresses(report.facts, self.answers), **self.answers.addresses}
-        self.answers = replace(self.answers, addresses=addresses)
+        self.answers = with_implied_addresses(report.facts, self.answers)
         self._earlier_states.update(copy.name for copy in report.facts.copies if copy.continued_by)
         return report, situations(report.facts, self.answers)[0]
 

@@ -14,7 +14,7 @@ from balsad.balsadm.survey.readings.cluster import CertificateFacts
 from balsad.balsadm.survey.readings.copies import CopyKind, with_distinct_keys
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.member_condition import Answers
-from balsad.balsadm.survey.table.moved_hosts import known_addresses
+from balsad.balsadm.survey.table.moved_hosts import with_implied_addresses
 from balsad.balsadm.texts import Texts
 from tests.kit.balsadm.compared_copies import own_keys
 from tests.kit.balsadm.surveys import BOOTSTRAP, copy, survey, with_last
@@ -70,8 +70,13 @@ def test_addresses_in_the_settings_are_not_asked_for():
     moves = [{"addresses_after_move": (f"10.1.0.{at}",), "configured_address": f"10.1.0.{at}"} for at in (1, 2, 3)]
     facts = with_hosts(survey("moved", "moved", "moved"), *moves)
 
-    action = situations(facts, Answers(addresses=known_addresses(facts, Answers())))[0].action
+    advice = situations(facts, with_implied_addresses(facts, Answers()))[0]
+    action = situations(facts, with_implied_addresses(facts, Answers(addresses={"m2": "10.1.0.2"})))[0].action
 
+    assert (str(advice.command), advice.action) == (
+        "balsadm recover --address m1=10.1.0.1,m2=10.1.0.2,m3=10.1.0.3",
+        None,
+    )
     assert action.members == tuple(f"m{at}=https://10.1.0.{at}:2380" for at in (1, 2, 3))
 
 

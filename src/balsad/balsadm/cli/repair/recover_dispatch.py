@@ -33,6 +33,7 @@ from balsad.balsadm.output.report import Faults, Headline, Report
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
+from balsad.balsadm.survey.table.moved_hosts import found_addresses
 from balsad.balsadm.survey.table.situation import Question, Situation, SituationId, recover_with
 from balsad.balsadm.texts import Note
 
@@ -117,9 +118,14 @@ class _Terminal:
             absent = [item.name for item in report.facts.members if item.host.access is not HostAccess.BLANK]
             hosts = self._read_addresses("question.replacement", [name for name in names if name in absent])
             return replace(answers, gone=answers.gone.union(names), addresses={**answers.addresses, **hosts})
-        found = {member.name for member in report.facts.members if len(member.host.addresses_after_move) == 1}
-        unknown = [name for name in names if name not in found] or names
-        return replace(answers, addresses={**answers.addresses, **self._read_addresses("question.address", unknown)})
+        return replace(answers, addresses={**answers.addresses, **self._ask_for_addresses(report, situation)})
+
+    def _ask_for_addresses(self, report: Examination, situation: Situation) -> dict[str, str]:
+        """Ask only for those that were not found. If all were, ask whether to use them."""
+        found = found_addresses(report.facts)
+        if unknown := [name for name in situation.members if name not in found]:
+            return self._read_addresses("question.address", unknown)
+        return {name: found[name] for name in situation.members} if self.agrees(situation) else {}
 
     def _choose_history(self, report: Examination, situation: Situation, answers: Answers) -> Answers | ChosenContext:
         """There is no default. The name of a member or a copy is accepted as well, and means `--from NAME`."""

@@ -1,7 +1,7 @@
 """The rule for hosts that no longer have their members' addresses, as after a new DHCP lease.
 
 The rule first advises `recover --address n1=10.0.0.7`. It has an action once the operator has given that answer, and
-the survey has found the member there (`has_new_address`). `recover` adds the `known_addresses` to the answers itself.
+the survey has found the member there (`has_new_address`). The advice has each address that was found.
 """
 
 from __future__ import annotations
@@ -48,20 +48,21 @@ def changed_addresses(case: Case) -> Iterator[Situation]:
         yield situation
 
 
-def known_addresses(facts: Facts, answers: Answers) -> dict[str, str]:
-    """Return the new addresses for which the operator need not be asked, by member.
+def found_addresses(facts: Facts) -> dict[str, str]:
+    """Return the new address of each moved member whose host or settings leave no choice."""
+    moved = (member for member in facts.members if len(member.host.addresses_after_move) == 1)
+    return {member.name: member.host.addresses_after_move[0] for member in moved}
 
-    A member's own settings are the operator's word. A host's only address counts once the operator has said that other
-    hosts have moved: until then, the right repair may be to give it back its old one.
+
+def with_implied_addresses(facts: Facts, answers: Answers) -> Answers:
+    """Complete the operator's addresses for a rebuild, which needs all of them at once.
+
+    Without any, nothing is implied: a host may be an outdated clone, or should get its old address back.
     """
-    known = {}
-    for member in facts.members:
-        host = member.host
-        if host.configured_address is not None:
-            known[member.name] = host.configured_address
-        elif len(host.addresses_after_move) == 1 and answers.addresses.keys() - answers.gone and not facts.has_quorum:
-            known[member.name] = host.addresses_after_move[0]
-    return {name: address for name, address in known.items() if name not in answers.gone}
+    if facts.has_quorum or not answers.addresses.keys() - answers.gone:
+        return answers
+    implied = {name: address for name, address in found_addresses(facts).items() if name not in answers.gone}
+    return replace(answers, addresses={**implied, **answers.addresses})
 
 
 def address_command(case: Case, members: Sequence[MemberFacts]) -> NextCommand:
