@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from balsad.balsadm.hosts.model.release import Release
@@ -14,6 +14,7 @@ from balsad.balsadm.hosts.transport.script import load_script
 
 _SCRIPT: Final = load_script(__name__, "programs.sh")
 _INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
+_REJECTED_FLAG: Final = re.compile(r"(?:not defined:|for flag|for) -([\w-]+)")
 _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)
 """An executable, or one of the scripts that balsad's wheel installs."""
 
@@ -59,6 +60,22 @@ def release_of_process(machine: Machine, pid: str, program: str) -> Release | No
 def flag_error(machine: Machine, program: str, flags: Sequence[str]) -> str:
     """What etcd says against these flags; empty if it accepts them."""
     return machine.run(_SCRIPT.call("flag_error", program, *flags))
+
+
+def unknown_flags(machine: Machine, path: str, flags: Mapping[str, str]) -> list[str]:
+    """All of these flags that a server's program does not have; etcd names only the first. A script is never run."""
+    if release_of_service(machine, path) is None:
+        return []
+    remaining = {name: value for name, value in flags.items() if name != "version"}
+    unknown = []
+    while error := flag_error(machine, path, [f"--{name}={value}" for name, value in remaining.items()]):
+        rejected = _REJECTED_FLAG.search(error)
+        if rejected is None or rejected[1] not in remaining:
+            break
+        del remaining[rejected[1]]
+        if error.startswith("flag provided but not defined"):
+            unknown.append(rejected[1])
+    return unknown
 
 
 def config_keys(machine: Machine, program: str) -> list[str]:

@@ -7,8 +7,10 @@ import pytest
 from balsad.balsadm.hosts.model.config_file import key_of
 from balsad.balsadm.hosts.model.servers import describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
+from balsad.balsadm.hosts.programs import unknown_flags
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.survey.host_visits.logged_errors import with_logged_error, with_named_settings
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, with_log
 from balsad.balsadm.survey.readings.host import HostEvidence
@@ -95,3 +97,9 @@ def test_the_error_leads_to_the_setting(tmp_path, store, name, value):
         assert f"{path}, line {number} (" in diagnosis.setting_places
     assert with_logged_error(HostEvidence(), diagnosis).has_failed_on_settings
     assert "s3cret" not in repr(diagnosis)
+
+
+def test_all_flags_that_the_program_lacks_are_named_at_once():
+    flags = {"old-one": "a", "snapshot-count": "many", "name": "m1", "ca-file": "/ca.pem"}
+
+    assert unknown_flags(Machine("", "-"), real(recent=True).command[0], flags) == ["old-one", "ca-file"]

@@ -83,6 +83,8 @@ class CauseSearch:
         )
         if obstacle is None and "no such file" in self.evidence.fatal_error.lower():
             obstacle = obstacles.missing_files(installation, self.texts)
+        if obstacle is None and self.message_id in ("flag-unknown", "other-api"):
+            obstacle = obstacles.removed_flags(installation, self.texts)
         if obstacle is not None:
             return obstacle
         if self.evidence.data is DataState.PRESENT:

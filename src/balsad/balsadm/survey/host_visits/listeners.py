@@ -107,12 +107,16 @@ def taken_port(installation: Installation, message_id: str) -> Obstacle | None:
             return Obstacle(id="second-etcd", command=host.command_from_here(str(finding.remedy)), facts=finding.facts)
     if message_id != "address-in-use":
         return None
+    taken = {}
     for address, port in listen_addresses(server):
         listener = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
         if machine_of(host).can_connect(f"//{listener}"):
-            command = host.command_from_here(command_line("ss", "-ltnp", "sport", "=", str(port)))
-            return Obstacle(id="port-taken", command=command, facts={"address": listener})
-    return None
+            taken[listener] = port
+    if not taken:
+        return None
+    ports = " or ".join(f"sport = {port}" for port in dict.fromkeys(taken.values()))
+    command = host.command_from_here(command_line("ss", "-ltnp", *ports.split()))
+    return Obstacle(id="port-taken", command=command, facts={"address": ", ".join(taken)})
 
 
 def connection_limit(installation: Installation, *, is_responding: bool = False) -> Obstacle | None:

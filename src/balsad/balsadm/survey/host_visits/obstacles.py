@@ -19,6 +19,7 @@ from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories, usual_data_dirs
 from balsad.balsadm.hosts.evidence import member_id_in_wal
+from balsad.balsadm.hosts.inspection import has_program_on_host
 from balsad.balsadm.hosts.installed_program import require_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
@@ -26,10 +27,12 @@ from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.mounts import check_mounts
 from balsad.balsadm.hosts.path_access import require_path_access, require_tls_files
 from balsad.balsadm.hosts.placement import denied_file
-from balsad.balsadm.hosts.programs import program_error
+from balsad.balsadm.hosts.programs import program_error, unknown_flags
 from balsad.balsadm.hosts.rejoining import require_rejoins
 from balsad.balsadm.hosts.supervisors.statefulset.ownership import chown_command
 from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.output.terminal import printable
+from balsad.balsadm.survey.logs.named_settings import describe_places
 from balsad.balsadm.survey.member_files.positions import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.balsadm.survey.readings.cluster import MemberFacts
@@ -126,6 +129,22 @@ def broken_program(installation: Installation) -> Obstacle | None:
         command = host.command_from_here(command_line("ls", "-lL", server.program))
         return Obstacle(id="program-broken", command=command, facts={"program": server.program, "reason": reason})
     return None
+
+
+def removed_flags(installation: Installation, texts: Texts) -> Obstacle | None:
+    """Find all flags that the member's program does not have, as after an upgrade. A single one is in its log."""
+    host, server = installation.host, installation.next_start
+    if server is None or server.settings is None or not server.settings.is_direct:
+        return None
+    if not has_program_on_host(installation):
+        return None
+    names = unknown_flags(machine_of(host), server.program, server.settings.flags)
+    if len(names) < 2:
+        return None
+    places = printable(describe_places(texts, server.settings, names, server.source), keep="")
+    facts = {"flags": ", ".join(f"--{name}" for name in names), "places": places}
+    command = host.command_from_here(command_line(server.program, "--help"))
+    return Obstacle(id="flags-unknown", command=command, facts=facts)
 
 
 def wrong_setting(installation: Installation, texts: Texts) -> Obstacle | None:
