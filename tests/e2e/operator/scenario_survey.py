@@ -451,7 +451,7 @@ def restored_with_a_bump(stage):
     assert stage.stops_at("writes-elsewhere", 1) == f"restore m1:{MEMBER}.old --merge"
     shutil.rmtree(host.path(f"{MEMBER}.old"))
     assert stage.stops_at("writes-elsewhere", 1) == f"restore m1:{SNAPSHOT} --merge"
-    assert "copy.skipped" in stage.messages, "the replaced data is gone"
+    assert "copy.skipped" not in stage.messages, "that snapshot was saved just before the restore"
     stage.run(f"restore m1:{SNAPSHOT} --merge --yes")
     stage.oracle.call(host.address, "kv/deleterange", key=encode("late"))
     stage.recover(steps=[])

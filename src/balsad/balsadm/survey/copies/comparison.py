@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
+from typing import Final
 
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
@@ -35,6 +36,9 @@ from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import Rival
 from balsad.balsadm.survey.table.copy_order import has_old_data
 from balsad.balsadm.survey.table.member_condition import Condition
+
+_SAFETY_COPY_AGE_S: Final = 3600
+"""How long before a restore a snapshot may have been saved to count as the data that the restore has replaced."""
 
 
 def with_copies(sources: Sources, facts: Facts, visits: Mapping[str, Visit], *, uses_ssh: bool) -> Facts:
@@ -161,11 +165,13 @@ def _unsearched_places(search: CopySearch) -> list[DataCopy]:
 
 
 def _may_be_replaced_data(copy: DataCopy, current: Current) -> bool:
-    """Whether it has writes that the cluster lacks, or is a data directory from before the restore."""
-    if copy.needs_decision or copy.is_possible_loss:
-        return True
-    # Any other snapshot may be the one that was restored.
-    return copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP) and screen.predates(copy, current.data)
+    """Whether it is a data directory from before the restore, or a snapshot that was saved for that occasion."""
+    if copy.kind not in (CopyKind.SNAPSHOT, CopyKind.BACKUP):
+        return copy.needs_decision or screen.predates(copy, current.data)
+    origin = current.data.origin
+    if origin is None or copy.written_at is None or origin.created_at - copy.written_at > _SAFETY_COPY_AGE_S:
+        return False  # last night's snapshot lacks the writes of the morning
+    return copy.needs_decision or copy.is_possible_loss  # any other may be the one that was restored
 
 
 # ---- a second entry point, for `doctor` after it has compared the members' hashes
