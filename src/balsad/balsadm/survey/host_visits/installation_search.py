@@ -70,7 +70,8 @@ def addresses_in_settings(member: MemberFacts, installations: Iterable[Installat
     listed = set(map(hostname_of, member.peer_urls))
     addresses = []
     for installation in installations:
-        for name, url in installation.server.initial_peers if installation.server else ():
+        server = installation.next_start or installation.running  # the process may still have the old settings
+        for name, url in server.initial_peers if server else ():
             if name == member.name and hostname_of(url) not in listed and not is_loopback(hostname_of(url)):
                 addresses.append(hostname_of(url))
     return list(dict.fromkeys(addresses))
