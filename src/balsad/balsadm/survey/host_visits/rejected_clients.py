@@ -31,7 +31,8 @@ from balsad.balsadm.survey.host_visits import listeners
 from balsad.balsadm.survey.readings.host import RejectedClients
 
 _LOG_LINES: Final = 1000
-_REJECTION: Final = re.compile(r"rejected connection(?! on peer).*x509: certificate has expired or is not yet valid")
+_REJECTION: Final = re.compile(r'rejected connection(?! on peer).*error(?:": ?| )"[^"]*x509: certificate has expired')
+"""Only in the error: the server name in the same line is the client's own text."""
 _CLIENT: Final = re.compile(r'(?:"remote-addr": ?|from )"\[?([0-9a-fA-F.:]+?)\]?:\d+"')
 _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)[.,]?\d*(Z|[+-]\d\d:?\d\d)?")
 _ATTEMPTS_MIN: Final = 3
