@@ -116,10 +116,8 @@ class HostExaminer:
         host, diagnosis = installation.host, None
         if installation.server is not None and not member.health.is_serving:
             diagnosis = self._read_log(installation)
-        elif isinstance(problem, OnlyOtherMembers) and not member.health.is_running:
-            # The setting that has ended it may be the one by which it would be recognized.
-            if (namesake := find_stopped_namesake(member, installation)) is not None:
-                diagnosis = self._read_log(namesake)
+        elif not member.health.is_running and (namesake := find_stopped_namesake(member, installation)):
+            diagnosis = self._read_log(namesake)  # the setting that has ended it may be the one that identifies it
 
         evidence = evidence_of_failure(self.texts, host, problem)
         lacks_settings = evidence.access is HostAccess.BLANK or isinstance(problem, OnlyOtherMembers)

@@ -8,12 +8,14 @@ which the member listens or is listed.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import find_installed
 from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
@@ -42,12 +44,10 @@ def find_installation(
     if has_new_address and installation.problem is not None and installation.server is None:
         # The operator may have put the new address into its settings already.
         return inspect_installation(known, settings, has_new_address=True)
-    has_never_started = member.health is Health.UNSTARTED or not member.has_id
-    if has_never_started and isinstance(installation.problem, OnlyOtherMembers):
-        # Its URL comes from `initial-cluster`. Its own settings may have another one, which is why it cannot start.
-        named = inspect_installation(known, settings, has_new_address=True)
-        if named.problem is None and _is_listed_in_own_settings(member, named):
-            return named
+    is_founding_member = not member.has_id or (member.health is Health.UNSTARTED and member.has_name)
+    if is_founding_member and (namesake := find_stopped_namesake(member, installation)) is not None:
+        # Its URL comes from `initial-cluster`. Its other settings have another one, which is why it cannot start.
+        return inspect_installation(known, {**settings, "data-dir": namesake.host.data_dir})
 
     if installation.problem is None:
         return installation
@@ -77,20 +77,18 @@ def addresses_in_settings(member: MemberFacts, installations: Iterable[Installat
     return list(dict.fromkeys(addresses))
 
 
-def _is_listed_in_own_settings(member: MemberFacts, installation: Installation) -> bool:
-    """Whether the server is set up for this cluster. Another cluster's may have the same name."""
-    peers = installation.server.initial_peers if installation.server else []
-    return any(url in member.peer_urls for _, url in peers)
-
-
-def find_stopped_namesake(member: MemberFacts, unconfirmed: Installation) -> Installation | None:
-    """Find a stopped server on the member's host that is meant to be it. Only its log may be used. Raises Problem."""
-    for installed in find_installed(unconfirmed.host, with_containers=False):
-        server = installed.server
-        is_meant = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
-        if is_meant and not installed.is_running and (server.unit or server.manifest):
-            host = replace(unconfirmed.host, service=server.unit or unconfirmed.host.service, manifest=server.manifest)
-            return Installation(host=host, next_start=server)
+def find_stopped_namesake(member: MemberFacts, unmatched: Installation) -> Installation | None:
+    """On a host where no server has the member's URL, find a stopped one whose own `initial-cluster` gives it that."""
+    if unmatched.server is not None or not isinstance(unmatched.problem, OnlyOtherMembers | NotInstalled):
+        return None
+    with suppress(Problem):  # the caller reports the problem of `unmatched`
+        for installed in find_installed(unmatched.host, with_containers=False):
+            server = installed.server
+            is_meant = any(name == server.name and url in member.peer_urls for name, url in server.initial_peers)
+            if is_meant and not installed.is_running and server.data_dir and (server.unit or server.manifest):
+                service = server.unit or unmatched.host.service
+                host = replace(unmatched.host, data_dir=server.data_dir, service=service, manifest=server.manifest)
+                return Installation(host=host, next_start=server)
     return None
 
 

@@ -148,6 +148,8 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
         diagnosis = replace(diagnosis, state=_safe(state.description), running=state.running)
         diagnosis = replace(diagnosis, log_command=supervisor.log_command())
         lines = supervisor.log(_LOG_LINES)
+        if state.running and with_log(diagnosis, lines).is_fatal:  # caught in a crash loop, maybe before etcd runs
+            state = replace(state, start_fault=supervisor.state().start_fault)
     except Problem as problem:
         return replace(diagnosis, error=_safe(texts.reason(problem.id, problem.facts)))
     if state.start_fault is not None:  # the last run has not reached etcd, so its lines are those of an earlier one

@@ -18,15 +18,13 @@ def configured_members(session: ClusterSession) -> list[KnownMember]:
     found = on_all(session.connection.endpoints, lambda endpoint: _server_at(session, endpoint))
     servers = [server for server in found if server is not None]
 
+    # A member's own settings win, because `initial-cluster` may have its old address, or another name for it.
+    own_urls = {url for server in servers for url in server.peer_urls}
     by_name = {}
     for server in servers:
-        for entry in server.flags.get("initial-cluster", "").split(","):
-            name, _, peer_url = entry.partition("=")
-            if peer_url:
+        for name, peer_url in server.initial_peers:
+            if peer_url not in own_urls:
                 by_name[name] = KnownMember(name=name, peer_urls=(peer_url,))
-    # A member's own settings win, because `initial-cluster` on another host may have its old address.
-    own_urls = {url for server in servers for url in server.peer_urls}
-    by_name = {name: member for name, member in by_name.items() if own_urls.isdisjoint(member.peer_urls)}  # misnamed
     for server in servers:
         by_name[server.name] = KnownMember(name=server.name, peer_urls=server.peer_urls, client_urls=server.endpoints)
     return [by_name[name] for name in sorted(by_name)]

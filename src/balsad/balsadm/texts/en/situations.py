@@ -158,7 +158,7 @@ TEXTS: Final[dict[str, str]] = {
     "situation.two-histories": "The data of {members:and} has split from that of {ours:and}. The cluster continues with one history; keys of a related one can be merged afterwards. ¶If your applications use the data of {first}, keep that:",
     "situation.two-histories.unread": "The data of {members:and} has split from that of {ours:and}. ¶Compare their keys before you choose one history:",
     "otherwise.two-histories": "If they use other data, see what keeping that would lose: {command}",
-    "situation.address-changed": "¶If the hosts of {members:and} have new addresses, move the members there; no write is lost:",
+    "situation.address-changed": "¶If the {members:host|hosts} of {members:and} {members:has a new address|have new addresses}, move {members:it|them} there; no write is lost:",
     "situation.certificates": "A certificate has expired or lacks an address, so {members:and} cannot connect. The data needs no repair. ¶Renew the certificates:",
     "situation.certificates.early": "A certificate is not valid yet, so {members:and} cannot connect. The data needs no repair. Compare the hosts' clocks with `date -u`, and correct one that is behind. ¶If they are right, renew the certificates:",
     "situation.stopped": "¶The data of {members:and} is in place. If it is intact, a start is enough and loses no write:",
