@@ -27,7 +27,7 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.texts import Note
 
-_WITH_REVISION: Final = re.compile(r"(.+)@(\d+)")
+_WITH_REVISION: Final = re.compile(r".+@\d+")
 _SYSTEM_NAMESPACE: Final = f"{ROOT}/namespaces/kube-system".encode()
 
 
@@ -88,7 +88,8 @@ def show_sides(context: Context, found: Sequence[tuple[bytes, str]], old: Point,
 def advise_way_back(context: Context, old: Point, new: Point, keys: bytes | list[bytes]) -> None:
     """Say how the cluster gets the keys that only the copy has. `keys` is a prefix, or a list of one key."""
     copy, cluster = (old, new) if old.is_copy else (new, old)
-    if not cluster.is_present:
+    is_earlier_revision = bool(_WITH_REVISION.fullmatch(copy.name)) and not os.path.exists(copy.name)
+    if is_earlier_revision or not cluster.is_present:  # a merge is between a whole copy and the present data
         return
     missing = context.session.call(_permanent_keys_only_in(copy.state, cluster.state, keys))
     if not missing:
@@ -122,7 +123,4 @@ def _restore_command(context: Context, name: str, keys: bytes | list[bytes]) -> 
     flags = context.given("timeline", "target", "target-option", "identity")
     if isinstance(keys, list):
         return balsadm("rollback", keys[0], "--to", name, *flags)
-    source = [name]
-    if (match := _WITH_REVISION.fullmatch(name)) and not os.path.exists(name):
-        source = [match[1], "--at", match[2]]
-    return balsadm("restore", *source, "--merge", *([b"--prefix=" + keys] if keys else []), *flags)
+    return balsadm("restore", name, "--merge", *([b"--prefix=" + keys] if keys else []), *flags)
