@@ -29,6 +29,8 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
             *("cluster-has-job", "cluster-has-operation", "dependents-stopped", "files-deleted"),
             *("unit-not-reloaded", "unit-masked", "manifest-duplicate", "manifest-unparsable", "kubelet-stopped"),
             *(
+                "old-member-serves",
+                "members-forgotten",
                 "manifest-moved",
                 "manifest-missing",
                 "data-off-volume",

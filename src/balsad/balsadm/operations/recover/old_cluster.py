@@ -82,13 +82,16 @@ def refuse_forgotten_members(
     if is_listed and len(in_snapshot.members) > 1 and forgotten:
         entries = ",".join(f"{member.name}={url}" for member in found.members for url in member.peer_urls)
         command = output.retry_with().with_arguments(f"--members={entries}")
-        facts = {"members": ", ".join(forgotten), "command": str(command)}
-        raise Problem("members-forgotten", code=REFUSED, **facts).suggest(command)
+        problem = Problem("members-forgotten", code=REFUSED, members=", ".join(forgotten), command=command)
+        problem.knows_cause = True
+        raise problem
 
 
 def _refusal(endpoint: str) -> Problem:
     command = balsadm("recover", f"--endpoints={endpoint}")
-    return Problem("old-member-serves", code=REFUSED, endpoint=endpoint, command=str(command)).suggest(command)
+    problem = Problem("old-member-serves", code=REFUSED, endpoint=endpoint, command=command)
+    problem.knows_cause = True  # a survey from this host would advise the same rebuild
+    return problem
 
 
 # ---- where to ask
