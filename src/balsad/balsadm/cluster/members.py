@@ -365,17 +365,38 @@ async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> 
         with suppress(RequestError):
             async with single_endpoint(client, endpoint) as single:
                 await reach(single, _IDENTIFY_TIMEOUT_S)
-                listed = await single.cluster.members(linearizable=False, timeout=_IDENTIFY_TIMEOUT_S)
+                listed = await single.cluster.members(linearizable=False, timeout=PROBE_TIMEOUT_S)
                 ids[endpoint], sizes[endpoint] = listed.header.cluster_id, len(listed.members)
 
     await run_concurrently(client, map(identify, endpoints))
-    counts = Counter(ids.values())
-    if len(counts) < 2:
+    emptied = await _emptied_founders(client, ids, sizes)
+    counts = Counter(cluster_id for url, cluster_id in ids.items() if url not in emptied)
+    if len(counts) < 2 and not emptied:
         return client
-    best = max((url for url in endpoints if url in ids), key=lambda url: (counts[ids[url]], sizes[url]))
-    kept = client.only(*(url for url in endpoints if ids.get(url) in (None, ids[best])))
+    candidates = [url for url in endpoints if url not in emptied]
+    best = max((url for url in candidates if url in ids), key=lambda url: (counts[ids[url]], sizes[url]))
+    kept = client.only(*(url for url in candidates if ids.get(url) in (None, ids[best])))
     await client.close()
     return kept
+
+
+async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mapping[str, int]) -> list[str]:
+    """Select the servers that are alone, while one with their cluster ID has more members and writes, but no leader.
+
+    A member that has founded a cluster alone, as under kubeadm, gets the same ID again when it starts without data.
+    """
+    pairs = [(one, other) for one in ids for other in ids if ids[one] == ids[other] and 1 == sizes[one] < sizes[other]]
+    emptied = []
+    for pair in pairs:
+        with suppress(RequestError):
+            statuses = []
+            for endpoint in pair:
+                async with single_endpoint(client, endpoint) as single:
+                    statuses.append(await single.maintenance.status(timeout=PROBE_TIMEOUT_S))
+            alone, survivor = statuses
+            if not survivor.leader and alone.header.revision < survivor.header.revision:
+                emptied.append(pair[0])
+    return emptied
 
 
 async def alarms(client: Client) -> dict[int, str]:

@@ -5,10 +5,12 @@ import subprocess
 
 import pytest
 
+from balsad.balsadm.cluster.members import without_foreign_endpoints
 from balsad.balsadm.texts import Texts
 from tests.kit import judges
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.waiting import wait_until
 
 
 @pytest.mark.slow
@@ -60,3 +62,30 @@ def test_the_repair_of_a_split_member_names_its_clients(tmp_path, monkeypatch):
 
         assert result.code == 0, result.error
         assert Texts("en")("clients.restart", member=third.name) in result.out
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_a_survivor_prevails_over_the_emptied_founder_that_has_its_cluster_id(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch, size=2) as cluster:
+        first, second = cluster.hosts
+        both, alone = cluster.initial, f"{first.name}={first.peer_url}"
+        second.kill()
+        cluster.initial = alone
+        cluster.begin_anew(hosts=[first])
+        add = ["member", "add", second.name, f"--peer-urls={second.peer_url}", f"--endpoints={first.client_url}"]
+        subprocess.run([judges.judge("3.6", "etcdctl"), *add, "--command-timeout=60s"], check=True, capture_output=True)
+        cluster.initial = both
+        cluster.begin_anew("--initial-cluster-state=existing", hosts=[second])
+        for number in range(20):
+            cluster.put("key", str(number), second)
+        cluster.initial = alone
+        cluster.begin_anew(hosts=[first])
+
+        async def selected():
+            client = cluster.client(first, second)
+            client = await without_foreign_endpoints(client, client.endpoints, "", needs_one_cluster=True)
+            await client.close()
+            return client.endpoints
+
+        wait_until(lambda: cluster.loop.run(selected()) == [second.client_url], "only the survivor is asked")
