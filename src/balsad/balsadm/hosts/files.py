@@ -23,6 +23,7 @@ _SYNC_S: Final = 600
 START_MARK: Final = "# balsadm"
 """Ends the lines that each start of a static pod rewrites. They are not part of the text that is read and changed."""
 _MARKED_LINE: Final = re.compile(rf"(?m)^ +(?:annotations:|balsad/started: \S+) {START_MARK}\n")
+_LIFTED_PROBE: Final = re.compile(rf"(?m)^( +failureThreshold: )\d+ {START_MARK}, was (\d+)$")
 
 
 def read_file(machine: Machine, path: str) -> str | None:
@@ -32,7 +33,7 @@ def read_file(machine: Machine, path: str) -> str | None:
 
 
 def without_start_mark(text: str) -> str:
-    return _MARKED_LINE.sub("", text)
+    return _LIFTED_PROBE.sub(r"\1\2", _MARKED_LINE.sub("", text))
 
 
 def is_packaged(machine: Machine, path: str) -> bool:

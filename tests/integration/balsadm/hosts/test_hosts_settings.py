@@ -211,6 +211,29 @@ def test_each_start_makes_a_new_pod_and_an_edit_can_still_be_undone(annotations:
     assert list(manifest.parent.iterdir()) == [manifest]
 
 
+def test_a_joining_pod_outlasts_its_startup_probe_until_its_next_start(tmp_path: Path) -> None:
+    probes = "".join(
+        f"    {kind}Probe:\n      failureThreshold: 24\n      httpGet:\n        port: 2381\n"
+        for kind in ("liveness", "startup", "readiness")
+    )
+    manifest = tmp_path / "manifests" / "etcd.yaml"
+    text = f"metadata:\n  name: etcd\nspec:\n  containers:\n  - name: etcd\n{probes}"
+    manifest.parent.mkdir()
+    manifest.write_text(text)
+    host = MemberHost(name="a", data_dir=str(tmp_path), manifest=str(manifest))
+
+    def limits_after_a_restart():
+        supervisor_of(host).restart()
+        assert read_file(machine_of(host), str(manifest)) == text
+        (container,) = yaml.safe_load(manifest.read_text())["spec"]["containers"]
+        return [container[f"{kind}Probe"]["failureThreshold"] for kind in ("liveness", "startup", "readiness")]
+
+    with supervisor_of(host).unlimited_start():
+        assert limits_after_a_restart() == limits_after_a_restart() == [24, 100000, 24]
+    assert limits_after_a_restart() == [24, 24, 24]
+    assert list(tmp_path.iterdir()) == [manifest.parent]
+
+
 def test_the_report_of_systemd_219_is_understood() -> None:
     probe = Probe(Machine("", "-"))
     probe.sections["file"] = {UNIT: WITH_ENVIRONMENT, "/etc/etcd.env": ENVIRONMENT}

@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -36,6 +36,7 @@ from balsad.balsadm.hosts.supervisors.interface import (
 )
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.pod_settings import PodSettings
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
@@ -144,6 +145,15 @@ class StaticPodSupervisor(ShellSupervisor):
         self.stop(timeout_s)
         self.change_files(files, stamp, undo=undo)
         self.start()
+
+    @contextmanager
+    def unlimited_start(self) -> Iterator[None]:
+        self._call("lift_start_timeout")
+        try:
+            yield
+        finally:
+            with suppress(HostUnreachable):  # later starts then have no limit either
+                self._call("restore_start_timeout")
 
     def stopped_path(self, path: str) -> str:
         return f"{_outside(path)}.stopped" if path == self.host.manifest else path

@@ -29,6 +29,18 @@ annotate() {
             exit !at
         }' "$1"
 }
+# A learner fails kubeadm's startup probe, which ends it after four minutes. Only a restart could put the limit back, so
+# the next start does that.
+lift_start_timeout() { : > "$(stopped_path).joining"; }
+restore_start_timeout() { rm -f "$(stopped_path).joining"; }
+set_probe_limit() {
+    awk -v mark="$start_mark, was" -v lifts="$(test -e "$(stopped_path).joining" && echo 1)" '
+        $0 ~ "^ +failureThreshold: [0-9]+ " mark " [0-9]+$" { limit = $NF; sub(/: .*/, ": " limit) }
+        /^ *[^ #]/ && match($0, /[^ ]/) <= depth { depth = 0 }
+        /^ +startupProbe: *$/ { depth = match($0, /[^ ]/) }
+        lifts && depth && /^ +failureThreshold: [0-9]+$/ { limit = $NF; sub(/: .*/, ": 100000 " mark " " limit) }
+        { print }' "$1"
+}
 has_kubelet() { [ -n "$kubelet" ] && [ "$manifests" = "${manifest%/*}" ]; }
 list_pods() { ls -d /var/log/pods/*etcd* 2> /dev/null || :; }
 # By name, not by time: the kubelet also changes the directory of the old pod, when it removes that pod's logs.
@@ -59,7 +71,7 @@ start_pod() {
     stopped=$(stopped_path)
     if [ ! -e "$stopped" ] || [ -e "$manifest" ]; then return; fi
     if [ ! -L "$stopped" ] && [ -z "$(tail -c 1 "$stopped")" ] &&
-        cp -p "$stopped" "$stopped.new" && annotate "$stopped" > "$stopped.new"; then
+        cp -p "$stopped" "$stopped.new" && set_probe_limit "$stopped" | annotate - > "$stopped.new"; then
         sync "$stopped.new" 2> /dev/null || sync
         mv "$stopped.new" "$stopped"
     fi
