@@ -73,6 +73,10 @@ def _run_subcommand(context: Context) -> int:
             suppress(Done),
         ):
             context.check_arguments()
+            if "gone" in context.requested:
+                from balsad.balsadm.cluster.routes import expect_lost_hosts
+
+                expect_lost_hosts()
             _call(context, _import_function(context.command.run))
         _list_statefulsets(context)
     except KeyboardInterrupt:

@@ -6,15 +6,19 @@ works on one cluster, which `select` names.
 
 from __future__ import annotations
 
+import errno
+import os
 import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, etcdctl_command
+from balsad.balsadm.cluster.silent_addresses import SilentAddresses
 
 if TYPE_CHECKING:
     from concurrent.futures import Future
@@ -58,6 +62,7 @@ class _Selection:
         self.direct: set[tuple[str, int]] = set()
         """Endpoints from the operator that are no pods, such as a load balancer."""
         self.opened: list[StatefulSet] = []
+        self.silent: SilentAddresses | None = None
 
 
 _selection: Final = _Selection()
@@ -90,6 +95,11 @@ def offer_tunnels(tunnels: Tunnels, endpoints: Sequence[str]) -> None:
         _selection.tunnels = tunnels
 
 
+def expect_lost_hosts() -> None:
+    """Let the clients that are made from now on wait only once for an address that does not respond."""
+    _selection.silent = _selection.silent or SilentAddresses()
+
+
 def prepare(urls: Sequence[str]) -> None:
     """Call it before the timeouts of requests to these URLs begin. Raises Problem."""
     if _selection.tunnels is not None:
@@ -108,6 +118,9 @@ def close() -> None:
     """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
     _selection.statefulset = _selection.containers = _selection.tunnels = None
     _selection.direct.clear()
+    if _selection.silent is not None:
+        _selection.silent.close()
+        _selection.silent = None
     while _selection.opened:
         _selection.opened.pop().cleanups.close()
 
@@ -171,7 +184,9 @@ def routed_loop(loop: Loop, endpoints: Sequence[str]) -> Loop:
 
     if (statefulset := selected()) is None:
         prepare(endpoints)
-        return cast("Loop", _RoutedLoop(loop)) if _selection.containers or _selection.tunnels else loop
+        if _selection.containers or _selection.tunnels:
+            return cast("Loop", _RoutedLoop(loop))
+        return loop if _selection.silent is None else cast("Loop", _ImpatientLoop(loop, _selection.silent))
     statefulset.pods()
     opening = [_route_in_thread(*_split(endpoint)) for endpoint in endpoints]
     has_failed = any(future.exception() for future in wait(opening, _OPEN_S).done)
@@ -219,14 +234,35 @@ def _route_in_thread(host: str, port: int) -> Future[_Route]:
     return future
 
 
-class _RoutedLoop:
-    """An event loop whose TCP connections lead to pods, containers or tunnels."""
-
+class _WrappedLoop:
     def __init__(self, loop: Loop) -> None:
         self._loop = loop
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._loop, name)
+
+    def _make_wire(self, factory: Callable[[], Any]) -> Any:
+        wire = factory()
+        wire.connection.loop = self._loop  # asyncio accepts a reply only if it names the task's own loop
+        return wire
+
+
+class _ImpatientLoop(_WrappedLoop):
+    """An event loop whose TCP connections to silent addresses fail at once."""
+
+    def __init__(self, loop: Loop, silent: SilentAddresses) -> None:
+        super().__init__(loop)
+        self._silent = silent
+
+    async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
+        if self._silent.is_silent(host, port):
+            raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
+        with self._silent.connecting(host, port):
+            return await self._loop.create_connection(partial(self._make_wire, factory), host, port, **options)
+
+
+class _RoutedLoop(_WrappedLoop):
+    """An event loop whose TCP connections lead to pods, containers or tunnels."""
 
     async def getaddrinfo(self, host: str, port: int, /, *, type: int = 0) -> list[Any]:
         return [(socket.AF_INET, type, 0, "", (host, port))]
@@ -234,11 +270,7 @@ class _RoutedLoop:
     async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
         from balsad.client.loops import sleep
 
-        def make_wire() -> Any:
-            wire = factory()
-            wire.connection.loop = self._loop  # asyncio accepts a reply only if it names the task's own loop
-            return wire
-
+        make_wire = partial(self._make_wire, factory)
         route = _route_in_thread(host, port)
         while not route.done():
             await sleep(self._loop, _POLL_S)
