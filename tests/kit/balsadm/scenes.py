@@ -116,8 +116,9 @@ def member_done(name):
 
 
 def rebuild_steps(ids="stage-all stop-all place-all compare-all", members="m1, m2, m3"):
-    return steps(ids, member="m1", members=members, hosts=members.replace("m", "10.0.0."), paths=DATA_DIR)
+    hosts, founding = members.replace("m", "10.0.0."), "m1" if "join-all" in ids else members
+    return steps(ids, member="m1", members=founding, others="m2, m3", hosts=hosts, paths=DATA_DIR)
 
 
-def rebuild_done(name=UNNAMED):
-    return closing_sentences(name, 1_000_003_919, [ASIDE])
+def rebuild_done(name=UNNAMED, member_count=3):
+    return closing_sentences(name, 1_000_003_919, [ASIDE], member_count)

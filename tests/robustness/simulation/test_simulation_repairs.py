@@ -6,6 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.history.salvage import salvage
+from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.sim import rebuild
 from balsad.sim.plan import plan_of
 from balsad.sim.report import report
@@ -26,7 +28,12 @@ def test_all_invariants_hold_after_a_rebuild(seed: int) -> None:
 
 def test_truncating_the_log_at_the_known_commit_violates_the_invariants(monkeypatch: pytest.MonkeyPatch) -> None:
     """What `etcd --force-new-cluster` does loses acknowledged writes."""
-    monkeypatch.setattr(rebuild, "commit_whole_log", lambda disk, wal_dir: 0)
+
+    def apply_until_commit(old, target, scratch):
+        salvage(old.path, f"{scratch}/work", target, last_index=read_copy("", old.path).commit)
+        return 0
+
+    monkeypatch.setattr(rebuild, "apply_log", apply_until_commit)
 
     assert any("linearizable" in violation for violation in lost_majority(13).violations)
 

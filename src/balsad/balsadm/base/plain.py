@@ -30,6 +30,8 @@ def _plain_value(value: Any) -> Any:
         return {key: _plain_value(item) for key, item in value.items()}
     if isinstance(value, list):
         return [_plain_value(item) for item in value]
+    if isinstance(value, frozenset):
+        return sorted(value)
     if isinstance(value, tuple):
         return tuple(_plain_value(item) for item in value)
     return value
@@ -54,6 +56,8 @@ def _convert(kind: Any, value: Any) -> Any:
     if origin is tuple:
         items = [inner[0]] * len(value) if inner[-1] is Ellipsis else list(inner)
         return tuple(_convert(item_kind, item) for item_kind, item in zip(items, value, strict=True))
+    if origin is frozenset:
+        return frozenset(_convert(inner[0], item) for item in value)
     if origin is Mapping:
         return {name: _convert(inner[1], item) for name, item in value.items()}
     if origin is Sequence:

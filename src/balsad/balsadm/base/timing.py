@@ -28,6 +28,9 @@ class Timing:
     wait_s: float = 120.0
     """How long a step waits for the cluster, unless the command has --timeout."""
 
+    small_data_mib: float = 8.0
+    """Below this size, a rebuild starts all members at once, because that is as quick as adding them one by one."""
+
     @property
     def renew_s(self) -> float:
         """The interval at which a lock is renewed."""

@@ -304,8 +304,10 @@ class ClusterClient(BlockingClient):
         """The member that leads, as soon as one does."""
         return self.until("leader", lambda: next((member for member in self.probe() if member.role == "leader"), None))
 
-    def caught_up(self, member_id: int, name: str = "") -> MemberStatus:
-        """A member, once it has applied what the leader had when it was asked."""
+    def caught_up(
+        self, member_id: int, name: str = "", require_alive: Callable[[], None] = lambda: None
+    ) -> MemberStatus:
+        """A member, once it has applied what the leader had when it was asked. `require_alive`: see `await_member`."""
         goal = self.leader()
         assert goal.status is not None
         index = goal.status.raftAppliedIndex
@@ -319,7 +321,7 @@ class ClusterClient(BlockingClient):
                     self.run(log_in(self.client))
             return None
 
-        return self.await_member(name or f"{member_id:x}", check)
+        return self.await_member(name or f"{member_id:x}", check, require_alive=require_alive)
 
     def await_member(
         self,

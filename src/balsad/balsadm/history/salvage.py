@@ -289,7 +289,7 @@ def _build(base: _Base, work: _Work) -> _Built:
         append_entries(member.wal, log.entries(range(base.index + 1, min(end, work.last_index) + 1)))
         run_member(member.path, disk)
         shutil.rmtree(member.wal)
-        _restore_membership(base_view, disk)
+        restore_membership(base_view, disk)
         newest = None if work.db is None else work.db.newest_view()
         corrected: tuple[str, ...] = ()
         with open_view(member.db, disk) as view:
@@ -338,7 +338,7 @@ def _check_same_cluster(view: View, index: int, log: ScannedLog) -> None:
         raise ValueError("the db and the WAL belong to different clusters")
 
 
-def _restore_membership(base: View, disk: CopyOnWriteDisk) -> None:
+def restore_membership(base: View, disk: CopyOnWriteDisk) -> None:
     """Replace the embedded member's membership with that of the base."""
     with closing(Backend.open(disk, disk.path, sync=False, appends=True)) as backend:
         for bucket in _MEMBERSHIP:

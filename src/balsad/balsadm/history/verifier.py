@@ -13,7 +13,7 @@ import asyncio
 import gc
 import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
@@ -24,6 +24,7 @@ from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.balsadm.output.progress import stage
 from balsad.errors import RequestError
 from balsad.server.config import StartError
+from balsad.server.mvcc import Store
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import trial_member
@@ -103,13 +104,13 @@ def trim(path: str) -> None:
     os.truncate(path, size)
 
 
-def run_member(data_dir: str, disk: CopyOnWriteDisk) -> None:
+def run_member(data_dir: str, disk: CopyOnWriteDisk, inspect: Callable[[Store], object] | None = None) -> None:
     """Start an embedded member, let it apply its whole log, and stop it. Raises one of MEMBER_ERRORS."""
     from balsad.server.embed import open_member
 
     async def start_and_stop() -> None:
         # It is ready once an entry of its own is applied, which follows all others.
-        async with open_member(data_dir, disk=disk):
+        async with open_member(data_dir, disk=disk, inspect=inspect):
             pass
 
     logging.getLogger("balsad").addHandler(logging.NullHandler())

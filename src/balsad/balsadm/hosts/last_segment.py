@@ -1,4 +1,4 @@
-"""Transfers the last segment of a WAL without the zeros at its end.
+"""Transfers the last segments of a WAL, without the zeros at their end.
 
 A member allocates 64 MB for each segment in advance. Those blocks are not holes, so `tar --sparse` sends them all.
 """
@@ -34,6 +34,29 @@ def fetching_last_segment(machine: Machine, wal_dir: str, local_dir: str) -> Ite
         yield ""
         return
     yield name
+    _fetch_segment(machine, wal_dir, name, local_dir)
+
+
+def list_segments(machine: Machine, wal_dir: str) -> list[str]:
+    """The names of the segments, oldest first. Raises Problem."""
+    return sorted(filter(_SEGMENT_NAME.fullmatch, machine.run(_SCRIPT.call("list_segments", wal_dir)).split()))
+
+
+def fetch_segments_since(machine: Machine, wal_dir: str, index: int, local_dir: str) -> bool:
+    """Transfer the segments with the entries from `index` on. Raises Problem, OSError.
+
+    Returns False, and transfers nothing, unless that leaves out a segment.
+    """
+    names = list_segments(machine, wal_dir)
+    first = max((at for at, name in enumerate(names) if int(name[17:33], 16) <= index), default=0)
+    if first == 0:
+        return False
+    for name in names[first:]:
+        _fetch_segment(machine, wal_dir, name, local_dir)
+    return True
+
+
+def _fetch_segment(machine: Machine, wal_dir: str, name: str, local_dir: str) -> None:
     os.makedirs(local_dir, mode=0o700, exist_ok=True)
     command = _SCRIPT.call("print_used_part", f"{wal_dir}/{name}")
     machine.run(command, consume=partial(_store_segment, os.path.join(local_dir, name)))

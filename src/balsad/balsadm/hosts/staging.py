@@ -162,8 +162,8 @@ class Upload:
                 raise Problem("transfer-damaged", host=host.place, member=host.name)
 
     def _receive(self, host: MemberHost, program: str, queue: Queue[bytes]) -> str:
-        command = _command(host, self._stamp, "receive_db", self._part, program)
-        return machine_of(host).run(command, send=iter(queue.get, b""), timeout_s=DISK_WORK_S)
+        script = command(host, self._stamp, "receive_db", self._part, program)
+        return machine_of(host).run(script, send=iter(queue.get, b""), timeout_s=DISK_WORK_S)
 
 
 def _put(queue: Queue[bytes], block: bytes, call: Future[str]) -> bool:
@@ -210,9 +210,10 @@ def _local_checksum(program: str, path: str) -> str:
     return digest.hexdigest()
 
 
-def _command(host: MemberHost, stamp: str, function: str, *arguments: object) -> str:
+def command(host: MemberHost, stamp: str, function: str, *arguments: object) -> str:
+    """The call of a function in staging.sh."""
     return (placement.variables(host, stamp=stamp) + _SCRIPT).call(function, *arguments)
 
 
 def _call(host: MemberHost, stamp: str, function: str, *arguments: object) -> str:
-    return machine_of(host).run(_command(host, stamp, function, *arguments), timeout_s=DISK_WORK_S)
+    return machine_of(host).run(command(host, stamp, function, *arguments), timeout_s=DISK_WORK_S)

@@ -121,6 +121,7 @@ class Output:
         if report.result:
             self.show_plan(())
             self._print_part("result", report.result)
+            self.console.flush()  # the operation may continue for minutes
         for step in (*report.next_steps, *report.later_steps):
             can_wait = step in report.later_steps or (isinstance(step, NextStep) and step.can_wait)
             if (typed := self.as_typed(step)) not in (*page.next_steps, *page.later_steps):

@@ -20,14 +20,16 @@ class StepProgress:
         self._number, self._step, self._began = 0, "", 0.0
 
     def begin(self, number: int, step: str) -> None:
-        self._number, self._step, self._began = number, step, time.monotonic()
+        if number != self._number:
+            self._began = time.monotonic()
+        self._number, self._step = number, step
         if not self._has_shown_plan:
             self._output.note("recover.begins", number=number, step=step)
         elif self._output.is_live or not self._output.is_verbose:
             self._output.status("recover.running", number=number, count=self._count, step=step)
 
-    def end(self) -> None:
-        if self._has_shown_plan:
+    def end(self, *, is_listed: bool = True) -> None:
+        if self._has_shown_plan and is_listed:
             self._output.say_detail(
                 "recover.done", number=self._number, seconds=f"{time.monotonic() - self._began:.1f}"
             )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Final
@@ -15,7 +15,7 @@ from balsad.server.config import ServerConfig, parse_urls
 from balsad.server.core.member import Member
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env
-from balsad.server.mvcc import temporary_store
+from balsad.server.mvcc import Store, temporary_store
 from balsad.server.transport import Limits, RpcServer
 
 # The peer URL in the member list; nothing listens there.
@@ -32,6 +32,7 @@ async def open_member(
     sync: bool = False,
     stands_alone: bool = False,
     disk: Disk | None = None,
+    inspect: Callable[[Store], object] | None = None,
 ) -> AsyncIterator[Client]:
     """Run the only member of a cluster on `data_dir`, which is created if it is missing, and return a client of it.
 
@@ -39,6 +40,7 @@ async def open_member(
     sync: whether writes wait for the disk; without it a power cut may lose them.
     stands_alone: whether the data is from a cluster with more members, which are removed first.
     disk: replaces the operating system's.
+    inspect: gets the store, once the member has applied its log.
 
     Raises: StartError, StorageError, also while the client is in use.
     """
@@ -76,6 +78,8 @@ async def open_member(
         try:
             member.start(lambda: None if ready.done() else ready.set_result(None))
             await ready
+            if inspect is not None:
+                inspect(member.store)
             client = Client(channel=LoopbackChannel(Loopback(server)))
             try:
                 yield client

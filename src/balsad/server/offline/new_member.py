@@ -81,10 +81,13 @@ def write_member(
     return revision
 
 
-def rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool | None) -> int:
+def rewrite_db(
+    disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, check_it: bool | None, skipped_index: int = 0
+) -> int:
     """Replace the old members with the new ones; returns the revision. The result is the same for each of them.
 
     `check_it`: whether all pages are checked, or only the tree; None if the caller has checked the file.
+    `skipped_index`: the Raft index after which the new log begins. `write_log` must get the same.
     """
     with closing(Backend.open(disk, path, appends=True)) as backend:
         view = backend.database.view
@@ -109,7 +112,7 @@ def rewrite_db(disk: Disk, cluster: Cluster, path: str, bump_revision: int, *, c
                 raise OpsError(f"--bump-revision {bump_revision} goes beyond the last revision")
             raise_revision(backend, revision)
         ids = cluster.member_ids()
-        schema.write_consistent_index(backend, len(ids), _TERM)
+        schema.write_consistent_index(backend, skipped_index + len(ids), _TERM)
         schema.write_conf_state(backend, ConfState(voters=tuple(ids)))
     return revision
 
@@ -120,10 +123,13 @@ def raise_revision(backend: Backend, revision: int) -> None:
     backend.put(schema.META, schema.SCHEDULED_COMPACT, schema.encode_revision(revision, 0))
 
 
-def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir, saved_tree: bytes = b"") -> None:
+def write_log(
+    disk: Disk, cluster: Cluster, staging: UnpublishedDir, saved_tree: bytes = b"", skipped_index: int = 0
+) -> None:
     """The log of a cluster whose members were all added by committed entries, and the snapshot after them.
 
     `saved_tree` is the v2 tree of another cluster, of which all but the membership is kept.
+    With a `skipped_index`, the log has only the snapshot, like that of a follower which has got it from a leader.
     """
     tree = V2Store()
     if saved_tree:
@@ -148,13 +154,14 @@ def write_log(disk: Disk, cluster: Cluster, staging: UnpublishedDir, saved_tree:
             },
         )
     ids = cluster.member_ids()
-    snapshot = Snapshot(len(entries), _TERM, ConfState(voters=tuple(ids)), save_tree(tree))
+    snapshot = Snapshot(skipped_index + len(entries), _TERM, ConfState(voters=tuple(ids)), save_tree(tree))
     metadata = encode_metadata(cluster.local_id, cluster.cluster_id)
-    write_first_log(disk, staging, metadata, HardState(_TERM, ids[0], len(entries)), snapshot, entries)
+    hard_state = HardState(_TERM, ids[0], snapshot.index)
+    write_first_log(disk, staging, metadata, hard_state, snapshot, () if skipped_index else entries)
 
 
 def verify_member(disk: Disk, staging: UnpublishedDir, count: int) -> None:
-    """Read back what was written, as a starting member will; `count` is the number of members."""
+    """Read back what was written, as a starting member will; `count` is the index of its snapshot."""
     known = valid_snapshot_entries(disk, staging.wal)
     snapshot = Snapshotter(disk, staging.snap).load_newest(known)
     assert snapshot is not None and snapshot.index == count, "the .snap file reads back"

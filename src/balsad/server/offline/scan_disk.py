@@ -160,6 +160,10 @@ class CopyOnWriteDisk(ScratchDisk):
                         file.write(self.read_changed(min(_COPY_BYTES, end - offset), offset))
             file.truncate(size)
 
+    def changed_extents(self, size: int) -> list[tuple[int, int]]:
+        """The ranges of bytes, up to `size`, in which `path` may differ from the source."""
+        return [(start, end) for is_changed, start, end in self._extents(0, size) if is_changed]
+
     def read_changed(self, count: int, offset: int) -> bytes:
         """Read from `path`: the source with the changes."""
         written, last = self._written, (offset + count - 1) // SECTOR_BYTES

@@ -34,7 +34,7 @@ from tests.kit.balsadm.surveys import RIVAL, UNREAD
 CHECKS = ("no-leader", "member-down", "data-elsewhere", "cluster-mismatch")
 HEALTHY = site("up", "up", "up")
 FORMS = pytest.mark.parametrize("flag", ["", " --lang=zh", " -v"], ids=["en", "zh", "verbose"])
-FROM_SURVIVOR = "stage-survivor stop-all fetch-source apply-log make-all place-all compare-all"
+FROM_SURVIVOR = "stop-all place-first join-all compare-all"
 
 
 class Run:
@@ -180,9 +180,12 @@ def test_rejected_setting(screen, flag):
 def test_majority_gone(screen, flag):
     run = Run(screen(f"balsadm recover --gone m2,m3 --yes{flag}"), gone=frozenset({"m2", "m3"}))
     run.screen.show(Report(cost=[Note("rebuild.gone-majority", {"members": "m2, m3"})]))
-    steps, heading = scenes.rebuild_steps(FROM_SURVIVOR, "m1"), Note("rebuild.from-member", {"member": "m1"})
+    steps, heading = (
+        scenes.rebuild_steps("stop-all place-all compare-all", "m1"),
+        Note("rebuild.from-member", {"member": "m1"}),
+    )
     run.plan(site("up", "off", "off"), LostWrites(unexamined=("m2", "m3")), steps, heading)
-    run.screen.show(Report(result=scenes.rebuild_done()))
+    run.screen.show(Report(result=scenes.rebuild_done(member_count=1)))
     run.conclude(site("up")).check()
 
 

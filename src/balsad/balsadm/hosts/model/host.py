@@ -57,6 +57,11 @@ class MemberHost:
     """Replaces the data dir as `repair_dir` where a start script may empty that. It is on the same file system."""
 
     @property
+    def log_dir(self) -> str:
+        """The directory of its WAL, also if that is in its usual place."""
+        return self.wal_dir or f"{self.data_dir}/member/wal"
+
+    @property
     def repair_dir(self) -> str:
         """The directory of its lock, and of the data that repairs move aside."""
         return self.side_dir or self.data_dir

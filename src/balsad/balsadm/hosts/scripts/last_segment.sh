@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Reads the last segment of a WAL without the space that is reserved at its end.
+# Reads the last segments of a WAL without the space that is reserved at their end.
 
 is_regular() { [ -f "$1" ] && [ ! -L "$1" ]; }
 
@@ -13,6 +13,8 @@ name_last_segment() {
     for path in "$1"/*.wal; do last=$path; done
     if is_regular "$last"; then printf '%s\n' "${last##*/}"; fi
 }
+
+list_segments() { for path in "$1"/*.wal; do printf '%s\n' "${path##*/}"; done; }
 
 # PATH. Prints a line with its size and modification time, then its bytes up to a point after which all are zero.
 print_used_part() {

@@ -53,6 +53,11 @@ wal=$(followed "$wal")
 # The link of a log whose disk is new has no target yet.
 if [ -L "$wal" ] && resolve_path "$wal"; then wal=$resolved; fi
 
+# A member that joins a new cluster later gets its data after this operation has retired the old.
+is_vacant() { [ -f "$member" ] && [ -e "$aside" ]; }
+previous=$member
+if is_vacant; then previous=$aside; fi
+
 # Prints the mount points, which cannot be renamed, and the link targets that also hold other directories.
 unmovable() {
     for path in "$member" "$member/snap" "${wal:-$member/wal}"; do
@@ -96,7 +101,7 @@ named_owner() {
 # comes before a numeric $user. The data dir may also be root's, with rights for etcd's group.
 new_owner() {
     case $user in *:*) named='' ;; *) named=$(named_owner) ;; esac
-    current=$(owner_of "$data/member/snap")
+    current=$(owner_of "$previous/snap")
     for owner in "$current" "$named" "$(owner_of "$data")" "$(named_owner)"; do
         if is_user "$owner"; then echo "$owner"; return; fi
     done
@@ -130,6 +135,7 @@ require_placeable() {
 
 move_aside() {
     if [ -L "$data/member" ] && [ "$member" != "$data/member" ]; then ln -sfn "$aside" "$data/member.$stamp"; fi
+    if [ -f "$member" ] && grep -q ' is in no cluster now' "$member"; then rm "$member"; fi  # see retire_data
     if [ -e "$member" ] || [ -L "$member" ]; then mv "$member" "$aside"; fi
     if [ ! -e "$aside" ]; then rm -f "$aside"; mkdir "$aside"; fi
 }
@@ -145,12 +151,12 @@ place() {
 
 # For `snap` and `wal`: if the old one is a link, the new one is written beside its target and gets the same link.
 stage_linked() {
-    if [ ! -L "$member/$1" ] || [ ! -d "$member/$1" ] || [ ! -d "$new/$1" ]; then return; fi
-    target=$(readlink -f "$member/$1")
-    case $target in "$(readlink -f "$member")"/*) return ;; esac
+    if [ ! -L "$previous/$1" ] || [ ! -d "$previous/$1" ] || [ ! -d "$new/$1" ]; then return; fi
+    target=$(readlink -f "$previous/$1")
+    case $target in "$(readlink -f "$previous")"/*) return ;; esac
     rm -rf "$target.new"
     mv "$new/$1" "$target.new"
-    cp -a "$member/$1" "$new/$1"
+    cp -a "$previous/$1" "$new/$1"
 }
 place_linked() {
     if [ ! -L "$new/$1" ]; then return; fi
@@ -186,7 +192,7 @@ place_data() {
         if is_open; then echo "etcd is running on $data; stop it first" >&2; exit 1; fi
     fi
     # Whatever needs disk space is written before anything is moved.
-    if [ ! -e "$aside" ]; then
+    if [ ! -e "$aside" ] || is_vacant; then
         require_movable
         make_private "$data"
         rm -rf "$new"
@@ -195,7 +201,7 @@ place_data() {
         link_staged
         owner=$(new_owner)
         # A data dir that was lost is recreated, and the disk below may be new, too.
-        if [ -z "${runs_as_member:-}" ] && is_user "$owner" && [ ! -e "$data/member/snap" ]; then
+        if [ -z "${runs_as_member:-}" ] && is_user "$owner" && [ ! -e "$previous/snap" ]; then
             # Another user's directory with rights for a group may be shared.
             case $(stat -L -c %u:%a "$data") in [1-9]*:77? | [1-9]*:?77?) ;; *) chown "$owner" "$data/" ;; esac
         fi
@@ -219,6 +225,7 @@ place_data() {
         require_unchanged
         move_aside
     fi
+    if is_vacant; then rm "$member"; fi
     place_linked snap
     place_linked wal
     if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi

@@ -48,3 +48,33 @@ commit_db() {
     sync "$work/db.$1" 2> /dev/null || sync
     mv "$work/db.$1" "$work/db.$2"
 }
+
+print_db() { cat "$data/member/snap/db"; }
+
+# ID. The input is a patch (db_patch.py). Prints "staged", or nothing if the member's db is not the one that it is for.
+patch_db() {
+    require_mounted "$data" "$wal"
+    make_private "$work"
+    discard_staged
+    # The script of an interrupted run may still be at work here, so each has its own names.
+    patch="$work/patch.$$" part="$work/db.part-$$" own="$data/member/snap/db"
+    trap 'rm -rf "$patch" "$part"' EXIT
+    mkdir "$patch"
+    cat > "$patch/archive"
+    gzip -t < "$patch/archive"
+    tar -xzf "$patch/archive" -C "$patch"
+    has_head || return 0
+    cp --reflink=auto "$own" "$part" 2> /dev/null || cp "$own" "$part"
+    has_head || return 0
+    written=0
+    while read -r first count; do
+        dd if="$patch/pages" of="$part" bs=4096 skip=$written seek="$first" count="$count" conv=notrunc 2> "$patch/log" ||
+            { cat "$patch/log" >&2; exit 1; }
+        written=$((written + count))
+    done < "$patch/extents"
+    mv "$part" "$work/db.$1"
+    # The disk writes while the members stop. place_data waits for it.
+    sync "$work/db.$1" < /dev/null > /dev/null 2>&1 &
+    echo staged
+}
+has_head() { [ "$(head -c $(($(wc -c < "$patch/head"))) "$own" | od -v -tx1)" = "$(od -v -tx1 < "$patch/head")" ]; }

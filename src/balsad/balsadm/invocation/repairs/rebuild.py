@@ -10,6 +10,7 @@ from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.cluster.members import MemberStatus
@@ -42,6 +43,8 @@ from balsad.balsadm.texts import Note
 
 def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
     """Returns where the new cluster's data came from."""
+    if action.gone:  # the operator may have chosen that at a prompt
+        routes.expect_lost_hosts()
     context, runner = launcher.context, launcher.start()
     if isinstance(action, RestoreCopy):
         return restore_cluster(launcher, action)

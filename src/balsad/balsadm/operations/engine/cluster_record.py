@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
 from balsad.balsadm.operations.engine.steps import Outcome
@@ -26,6 +29,13 @@ def record_cluster(session: ClusterSession, texts: Texts, outcome: Outcome, clus
     return [Note("recover.moved", {"path": config.path, "endpoints": ", ".join(moved.values())})]
 
 
+def record_new_cluster(session: ClusterSession, texts: Texts, cluster: ClusterClient, cluster_id: str) -> None:
+    """Record a new cluster that serves before its operation ends. `record_cluster` reports a failure later."""
+    with suppress(Problem, RequestError):
+        session.note_members(cluster.probe(), is_new=True)
+        _update_cluster_file(session, texts, cluster_id, {})
+
+
 def record_progress(session: ClusterSession, cluster: ClusterClient) -> None:
     """Record the members during an operation that may never finish. A repair without a quorum starts from that list."""
     if cluster.serving(cluster.client.endpoints) and (members := cluster.probe_if_up()):
@@ -39,18 +49,28 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     if config is None or session.connection.statefulset is not None:  # its endpoints name the pods
         return {}
     before = [*outcome.known, *(member for membership in recorded for member in membership.members)]
-    moved = {
-        url: status.member.clientURLs[0]
-        for status in statuses
-        for url in (url for member in before if member.name == status.member.name for url in member.client_urls)
-        if url in config.endpoints and status.member.clientURLs and url not in status.member.clientURLs
-        if not (status.is_alive and status.endpoint == url)  # this machine reaches it only at the old URL
-    }
+    moved = {}
+    for status in statuses:
+        for url in _former_client_urls(before, status.member.name):
+            if url in config.endpoints and _has_moved_from(status, url):
+                moved[url] = status.member.clientURLs[0]
+
     current = [url for status in statuses for url in status.member.clientURLs]
     former = {url for member in before for url in member.client_urls}.difference(current, moved)
     if outcome.cluster_id and current and config.endpoints and former.issuperset(config.endpoints):
         return dict(zip(config.endpoints, current, strict=False))  # the file names only members that were left behind
     return moved
+
+
+def _former_client_urls(before: Sequence[KnownMember], name: str) -> list[str]:
+    return [url for member in before if member.name == name for url in member.client_urls]
+
+
+def _has_moved_from(status: MemberStatus, url: str) -> bool:
+    """Whether a member advertises other URLs now, and this machine does not still reach it at this one."""
+    if not status.member.clientURLs or url in status.member.clientURLs:
+        return False
+    return not (status.is_alive and status.endpoint == url)
 
 
 def _update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, moved: dict[str, str]) -> None:

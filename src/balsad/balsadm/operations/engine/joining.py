@@ -17,12 +17,14 @@ _EMPTY_BYTES: Final = 128 << 20
 """A member that has received nothing has up to two preallocated WAL segments."""
 
 
-def await_data(cluster: ClusterClient, host: MemberHost, member_id: int) -> None:
+def await_data(
+    cluster: ClusterClient, host: MemberHost, member_id: int, require_alive: Callable[[], None] = lambda: None
+) -> None:
     """Wait until the member has caught up, and beyond the usual limit while its files grow. Raises Problem."""
     largest = 0
     while True:
         try:
-            cluster.caught_up(member_id, host.name)
+            cluster.caught_up(member_id, host.name, require_alive)
         except WaitExpired:
             size = 0
             with suppress(Problem):  # the expired wait is reported, and can be resumed

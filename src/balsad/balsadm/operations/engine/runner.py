@@ -175,7 +175,7 @@ class Runner:
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement
         directories = [host.data_dir for host in operation.intent().hosts]
         self.output.outline_plan((kind, [step.id for step in operation.steps()], directories))
-        self.confirm([self._describe(step) for step in operation.steps()])
+        self.confirm(self._remaining_steps(operation))
         if is_slow:
             self.output.status("operation.checks-again")
         claim = self._claim(journal)
@@ -240,7 +240,8 @@ class Runner:
                 self._perform(operation, cluster_lock, claim, baseline, data_gate)
 
     def _remaining_steps(self, operation: Operation[Any]) -> list[str]:
-        return [self._describe(step) for step in operation.steps() if step.id not in operation.journal.done]
+        done = operation.journal.done
+        return [self._describe(step) for step in operation.steps() if step.is_listed and step.id not in done]
 
     def _confirm_remaining(self, operation: Operation[Any]) -> None:
         journal = operation.journal
@@ -328,9 +329,9 @@ class Runner:
 
         def on_step(state: StepState, number: int, step: Step) -> None:
             if state is StepState.DONE:
-                progress.end()
+                progress.end(is_listed=step.is_listed)
                 return
-            progress.begin(listed.index(step.id) + 1 if step.id in listed else number, self._describe(step))
+            progress.begin(1 + sum(earlier.id in listed for earlier in steps[: number - 1]), self._describe(step))
             cluster_lock.require_held()
             if step.disrupts and not (step.id in interrupted and _is_down(operation.cluster, step.disrupts, baseline)):
                 _keep_contact(operation.cluster, pass_gate(step.disrupts), step.disrupts)
@@ -357,7 +358,7 @@ class Runner:
             steps = operation.steps()
             started = [host for step in steps if step.id in journal.done for host in step.starts]
             on_all(started, partial(_start_if_stopped, output))
-            listed = [step.id for step in steps if step.id not in journal.done]
+            listed = [step.id for step in steps if step.is_listed and step.id not in journal.done]
             progress = output.step_progress(len(listed))
             with progress.naming_failure():
                 perform(journal, steps, on_step)

@@ -73,6 +73,8 @@ class Step:
     """The snapshot that it writes. The operation does not continue without that file."""
     starts: Sequence[MemberHost] = ()
     """The members that it starts for later steps. Resuming starts those that have stopped since."""
+    is_listed: bool = True
+    """False for a preparation that changes nothing of the operator's. It counts as a part of the next listed step."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

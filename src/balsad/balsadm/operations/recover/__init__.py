@@ -14,6 +14,9 @@ Creating a new cluster
     survivors, source_choice           choose the newest log, and verify that member's data
     source_report                      what the plan says about that member
     cluster_plan, db_metadata          the plan; what it needs to know about a db file
+    first_member, later_members        whether one member starts alone; how the others join it
+    root_access                        whether balsadm can log in as root; the verification if it cannot
+    survivor_patch                     makes its data without a copy of its db file
     source_conversion                  makes the members' data, with new_data and v2_data
     succession                         its first revision, and its timeline in the backups
     new_cluster, kept_source           the steps; what they tell the data gate about the source

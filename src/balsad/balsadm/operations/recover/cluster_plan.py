@@ -7,13 +7,14 @@ rebuild.py creates the plan, and the steps in new_cluster.py return updated copi
     1. the layout     always               the planner
     2. the survivor   `is_from_survivor`   the planner; updated by the steps FETCH and APPLY
     3. the new data   `has_new_db`         `make_data`: in the planner, or in MAKE if the survivor's files have changed
-    4. the result     COMPARE is done      COMPARE
+    4. the result     COMPARE is done      JOIN and COMPARE
 
 Until then, a field has its default. Journals store each field under its name or its STORED_AS key.
 """
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -36,6 +37,7 @@ class RebuildStep(StrEnum):
     APPLY = "apply-log"
     MAKE = "make-all"
     PLACE = "place-all"
+    JOIN = "join-all"
     COMPARE = "compare-all"
 
 
@@ -70,12 +72,16 @@ class ClusterPlan:
     """Those of the new members' hosts on which Kubernetes is restarted."""
     stages_first: bool = False
     """Whether the planner has made the new db, so that STAGE sends it before any member stops."""
+    first_member: str = ""
+    """The member that starts alone, and that the others join (first_member.py); empty if all start at once."""
 
     # ---- 2. the survivor
     survivor: str = field(default="", metadata={STORED_AS: "source"})
     """Its name; empty if the source is a file."""
     is_survivor_named: bool = field(default=False, metadata={STORED_AS: "is_fixed"})
     """Whether the operator has named it with --from. Otherwise, FETCH chooses again once all members have stopped."""
+    lacks_root: bool = False
+    """Whether its data has authentication enabled, and balsadm's credentials do not have the role root."""
     uncommitted_entries: int | None = field(default=None, metadata={STORED_AS: "tail"})
     """The number of entries that its log had above its commit index; None until that log is applied to a db file."""
     applied_log: tuple[int, int] = (0, 0)
@@ -83,7 +89,9 @@ class ClusterPlan:
 
     # ---- 3. the new data
     db_id: str = ""
-    """Identifies the new db file, which all members get (see `staging.identify`)."""
+    """Identifies the new db file, which the `founding_hosts` get (see `staging.identify`)."""
+    patched_key_count: int | None = None
+    """The number of its keys, if the survivor's host makes it from its own file (survivor_patch.py)."""
     written_cluster_id: str = field(default="", metadata={STORED_AS: "made_id"})
     """The cluster ID that is written in the new data."""
     revision: int = 0
@@ -98,6 +106,8 @@ class ClusterPlan:
     # ---- 4. the result
     reported_cluster_id: str = field(default="", metadata={STORED_AS: "new_cluster_id"})
     """The cluster ID that the running members report."""
+    added_ids: Mapping[str, int] = field(default_factory=dict)
+    """By name: the ID with which JOIN has last added a member."""
     was_corrupt: bool = False
     """Whether the source had the alarm CORRUPT."""
 
@@ -116,12 +126,36 @@ class ClusterPlan:
 
     def without_new_db(self) -> ClusterPlan:
         """Mark the new data as outdated, so that APPLY and MAKE make it again."""
-        return replace(self, db_id="")
+        return replace(self, db_id="", patched_key_count=None)
+
+    @property
+    def is_patched(self) -> bool:
+        """Whether this machine has only a patch, in place of the new db and of a copy of the survivor's."""
+        return self.patched_key_count is not None
 
     @property
     def joining_hosts(self) -> list[MemberHost]:
         """The hosts of the new cluster's members."""
         return [host for host in self.hosts if host.name in self.members]
+
+    @property
+    def founding_hosts(self) -> list[MemberHost]:
+        """The hosts that get the new db, and start on it."""
+        return [self.host_of(self.first_member)] if self.first_member else self.joining_hosts
+
+    @property
+    def later_hosts(self) -> list[MemberHost]:
+        """The hosts whose members are added while the cluster serves."""
+        return [host for host in self.joining_hosts if host not in self.founding_hosts]
+
+    @property
+    def is_survivor_first(self) -> bool:
+        return self.is_from_survivor and self.first_member == self.survivor
+
+    def with_survivor(self, name: str) -> ClusterPlan:
+        """Select the source. A member that starts alone is the source itself, unless that is left out."""
+        starts_alone = bool(self.first_member) and name in self.members
+        return replace(self, survivor=name, first_member=name if starts_alone else self.first_member)
 
     def host_of(self, name: str) -> MemberHost:
         return next(host for host in self.hosts if host.name == name)

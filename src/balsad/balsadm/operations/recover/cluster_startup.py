@@ -1,4 +1,4 @@
-"""Waits for a new cluster whose members have just been started, as the last step of a rebuild.
+"""Waits for a new cluster whose members have just been started.
 
 `cluster.until` repeats a check until its result is not None. `cluster.follow` replaces the client's endpoints.
 """
@@ -17,11 +17,11 @@ from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.errors import AuthFailedError, RequestError
 
 
-def await_new_cluster(cluster: ClusterClient, plan: ClusterPlan) -> list[MemberStatus]:
-    """Point `cluster` at the new members, and return them once each has a leader. Raises Problem."""
+def await_new_cluster(cluster: ClusterClient, plan: ClusterPlan, names: Sequence[str]) -> list[MemberStatus]:
+    """Point `cluster` at the new members, and return them once those with these names have a leader. Raises Problem."""
     old_endpoints = list(cluster.client.endpoints)
     cluster.until("clients", lambda: _find_endpoints(cluster, plan, old_endpoints))
-    return cluster.until("members", lambda: _members_if_all_serve(cluster, plan))
+    return cluster.until("members", lambda: _members_if_all_serve(cluster, plan, names))
 
 
 def _find_endpoints(cluster: ClusterClient, plan: ClusterPlan, old_endpoints: Sequence[str]) -> list[str] | None:
@@ -46,13 +46,13 @@ def _find_endpoints(cluster: ClusterClient, plan: ClusterPlan, old_endpoints: Se
     return None
 
 
-def _members_if_all_serve(cluster: ClusterClient, plan: ClusterPlan) -> list[MemberStatus] | None:
+def _members_if_all_serve(cluster: ClusterClient, plan: ClusterPlan, names: Sequence[str]) -> list[MemberStatus] | None:
     try:
         cluster.run(cluster.client.connect())
     except AuthFailedError as error:  # The restored data has the passwords of its time.
         raise Problem("restored-unverified", reason=error.text) from error
     members = cluster.probe()
     with_leader = {member.name for member in members if member.status is not None and member.status.leader}
-    if with_leader.issuperset(plan.members) and plan.is_new_cluster(f"{members[0].cluster_id:x}"):
+    if with_leader.issuperset(names) and plan.is_new_cluster(f"{members[0].cluster_id:x}"):
         return members
     return None

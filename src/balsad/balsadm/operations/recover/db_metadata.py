@@ -12,6 +12,7 @@ from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
 from balsad.balsadm.survey.member_files.positions import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
+from balsad.server.env import Disk
 from balsad.server.offline.db_file import open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError
@@ -35,9 +36,9 @@ def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:
     return Membership(index=stored.index, members=members, source=path), [old for old in stored.zombies if old.name]
 
 
-def storage_version(path: str) -> str:
+def storage_version(path: str, disk: Disk | None = None) -> str:
     """Return the oldest release that opens a verified db file. Any release opens a file from before 3.6."""
-    with open_buckets(path) as buckets:
+    with open_buckets(path, disk) as buckets:
         return schema.read_storage_version(buckets) or "3.0"
 
 
@@ -68,8 +69,8 @@ def revision_of(path: str) -> int:
         return max(1, store_revision(view))
 
 
-def lock_leases(path: str) -> list[bytes]:
+def lock_leases(path: str, disk: Disk | None = None) -> list[bytes]:
     """Return the IDs of the leases in a db file that are balsadm's locks."""
     first, end = (lease_id.to_bytes(8) for lease_id in (LOCK_IDS.start, LOCK_IDS.stop))
-    with open_buckets(path) as buckets:
+    with open_buckets(path, disk) as buckets:
         return [key for key, _ in buckets.scan(schema.LEASE, first, end)]

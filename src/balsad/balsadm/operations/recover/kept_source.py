@@ -11,6 +11,8 @@ step FETCH copies it to this machine, MAKE turns the copy into the new db, and P
     ON_HOST    the survivor's host       the survivor's host
     COPIED     the local copy            the local copy
     MADE       the local copy            the v2 keys that were recorded with the new data
+
+With a patch, the local copy has no db file. The survivor's own is read instead, also after it was moved aside.
 """
 
 from __future__ import annotations
@@ -22,6 +24,8 @@ from enum import Enum, auto
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
 from balsad.balsadm.history.v2_keys import read_v2
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.engine.steps import Operation
@@ -30,8 +34,9 @@ from balsad.balsadm.operations.recover.new_data import NEW_DB
 from balsad.balsadm.operations.recover.survivor_copy import copied_log, is_db_current, planned_first
 from balsad.balsadm.operations.recover.survivors import COPY, choose_survivor
 from balsad.balsadm.operations.recover.v2_data import V2Comparison, read_kept, supports_v2
+from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file, look_up_on_host
+from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file, look_up_on_host
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import with_samples
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
@@ -70,7 +75,7 @@ class KeptSource:
             return _Stage.SNAPSHOT
         if RebuildStep.FETCH not in self._journal.done:
             return _Stage.ON_HOST
-        return _Stage.MADE if RebuildStep.MAKE in self._journal.done else _Stage.COPIED
+        return _Stage.MADE if self._plan.is_patched or RebuildStep.MAKE in self._journal.done else _Stage.COPIED
 
     def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         """Return the data that survives, with the evidence of how each member's data relates to it."""
@@ -79,10 +84,15 @@ class KeptSource:
         if self._stage is _Stage.ON_HOST:
             return self._describe_on_host(hosts, positions)
         # `with_samples` looks up some of the members' writes in the source's db file.
-        db = DataDir(self._journal.path(COPY)).db
-        return with_samples(
-            KeptLog(copied_log(self._plan, self._journal)), hosts, positions, lambda sample: look_up_in_file(sample, db)
-        )
+        return with_samples(KeptLog(copied_log(self._plan, self._journal)), hosts, positions, self._look_up)
+
+    def _look_up(self, sample: Sample) -> Sampled:
+        plan = self._plan
+        if not plan.is_patched:
+            return look_up_in_file(sample, DataDir(self._journal.path(COPY)).db)
+        host = plan.host_of(plan.survivor)
+        is_aside = supervisor_of(host).is_moved_aside(plan.stamp)
+        return look_up_on_host(sample, host, f"{HostWork(host, plan.stamp).old_data_dir}/snap/db" if is_aside else "")
 
     def _describe_on_host(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
         """Describe a survivor that may still run. Its later writes are kept too, because FETCH follows the stop."""
@@ -103,6 +113,8 @@ class KeptSource:
         The stage does not show which, because the planner may make the db early, and a member may be restarted later.
         """
         plan = self._plan
+        if plan.is_patched:  # the survivor's data is replaced last, after that of all members that are compared with it
+            return read_source_keys(self._cluster, plan.host_of(plan.survivor))
         # Once PLACE has begun, the survivor's host may already have the new cluster's data.
         source_has_old_data = plan.is_from_survivor and RebuildStep.PLACE not in self._journal.begun
         if source_has_old_data and not is_db_current(plan, self._journal):
@@ -126,7 +138,11 @@ class KeptSource:
             keeps_all = kept.is_complete
         else:
             source = self._expected_source(positions)
-            kept = self._v2.read(plan.host_of(source.name), source)
+            is_recorded = plan.has_new_db and (source.name, source.end) == (plan.survivor, plan.applied_log)
+            if is_recorded and plan.keeps_all_v2_keys:  # saves a second search of its whole log
+                kept = read_kept(self._journal.directory)
+            else:
+                kept = self._v2.read(plan.host_of(source.name), source)
             keeps_all = kept.is_complete
         # If all v2 keys of the source are kept, the members whose logs are behind its own need no comparison.
         return self._v2.losses(hosts, positions, kept, source_log=source if keeps_all else None)

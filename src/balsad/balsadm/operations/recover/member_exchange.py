@@ -1,49 +1,61 @@
-"""The two changes to the member list that replace a member.
+"""The changes to the member list that replace a member, or add one to a rebuilt cluster.
 
 A request may time out and still be applied, so each attempt reads the list first. `cluster.until` repeats an
-attempt until it returns a result. The step EXCHANGE in replace_member.py calls both functions.
+attempt until it returns a result. All functions but `find_at` raise Problem.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.operations.recover.member_plan import MemberPlan
 from balsad.client.messages import Member
-from balsad.errors import MemberNotFoundError
+from balsad.errors import MemberNotFoundError, MemberNotLearnerError
 
 
-def remove_old_member(cluster: ClusterClient, plan: MemberPlan) -> None:
-    """Remove the old ID if it is listed. Raises Problem."""
+def remove_member(cluster: ClusterClient, member_id: int) -> None:
+    """Remove an ID if it is listed."""
 
     def remove() -> bool:
-        if any(plan.old_id == member.ID for member in _members(cluster)):
+        if any(member_id == member.ID for member in _members(cluster)):
             with suppress(MemberNotFoundError):
-                cluster.run(cluster.client.cluster.remove(plan.old_id, timeout=cluster.timeout_s))
+                cluster.run(cluster.client.cluster.remove(member_id, timeout=cluster.timeout_s))
         return True
 
     cluster.until("member remove", remove)
 
 
-def add_replacement(cluster: ClusterClient, plan: MemberPlan) -> int:
-    """Add a member at the planned peer URLs, and return its ID. Raises Problem."""
+def add_member(cluster: ClusterClient, peer_urls: Sequence[str], *, is_learner: bool, old_id: int = 0) -> int:
+    """Add a member at these peer URLs, and return its ID. A follower may still list `old_id` there."""
     api = cluster.client.cluster
 
     def add() -> int | None:
         # Refused until the others have been connected for five seconds.
-        if (added := _find_replacement(cluster, plan)) is None:
-            cluster.run(api.add(plan.peer_urls, is_learner=plan.is_learner, timeout=cluster.timeout_s))
-            added = _find_replacement(cluster, plan)
+        if (added := find_at(cluster, peer_urls, old_id)) is None:
+            cluster.run(api.add(peer_urls, is_learner=is_learner, timeout=cluster.timeout_s))
+            added = find_at(cluster, peer_urls, old_id)
         return added.ID if added else None
 
     return cluster.until("member add", add)
 
 
-def _find_replacement(cluster: ClusterClient, plan: MemberPlan) -> Member | None:
-    """Return the member that is listed at the old one's peer URL with another ID."""
+def promote_learner(cluster: ClusterClient, member_id: int, name: str) -> None:
+    """Ask the leader itself: before etcd 3.5.28 and 3.6.6, a follower forwards the request without its credentials."""
+
+    def promote() -> bool:
+        leader = cluster.leader()
+        with suppress(MemberNotLearnerError):  # done by a run that was killed
+            cluster.at(leader.endpoint, lambda client: client.cluster.promote(member_id, timeout=cluster.timeout_s))
+        return True
+
+    cluster.until("promote", promote, member=name)
+
+
+def find_at(cluster: ClusterClient, peer_urls: Sequence[str], except_id: int = 0) -> Member | None:
+    """Return the member that is listed at one of these peer URLs. Raises RequestError."""
     for member in _members(cluster):
-        if plan.old_id != member.ID and set(plan.peer_urls) & set(member.peerURLs):
+        if except_id != member.ID and set(peer_urls) & set(member.peerURLs):
             return member
     return None
 

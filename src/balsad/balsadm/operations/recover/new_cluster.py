@@ -1,11 +1,12 @@
 """The operation that replaces a cluster by a new one with the data of one *source*: a surviving member, or a snapshot.
 
-rebuild.py makes its plan and, usually, the *new db*: the db file that all members get. The steps are:
+rebuild.py makes its plan and, usually, the *new db*: the db file on which the cluster starts. The steps are:
 
     STAGE                send the new db to the hosts, while the old members still run
     STOP                 stop all old members
     FETCH, APPLY, MAKE   for a surviving member: make the new db, if it is missing or outdated (survivor_steps.py)
-    PLACE                move the old data aside, install the new data, and start the members
+    PLACE                move all old data aside, install the new data, and start all members or only the first
+    JOIN                 if one has started alone: add the others while it serves (first_member.py, later_members.py)
     COMPARE              wait until all serve; `RebuildGoal` then compares their keys with the source
 
 `plan.relocation` adds steps around these if hosts need a program, certificates or other flags, as at new addresses.
@@ -28,13 +29,17 @@ from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts import staging
+from balsad.balsadm.hosts.data_origin import RECORD_NAME
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.db_patch import stage_patched
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
+from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, StepState, facts_of
@@ -42,16 +47,19 @@ from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
 from balsad.balsadm.operations.recover.kept_source import KeptSource
-from balsad.balsadm.operations.recover.new_data import NEW_DB
+from balsad.balsadm.operations.recover.later_members import LaterMembers
+from balsad.balsadm.operations.recover.new_data import NEW_DB, NEW_PATCH
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
-from balsad.balsadm.operations.recover.rebuild_outcome import describe_outcome
+from balsad.balsadm.operations.recover.rebuild_outcome import describe_outcome, serving_alone
 from balsad.balsadm.operations.recover.rebuild_resumption import command_to_start_over, steps_to_repeat
+from balsad.balsadm.operations.recover.root_access import require_serving_without_login
 from balsad.balsadm.operations.recover.succession import start_timeline
 from balsad.balsadm.operations.recover.survivor_steps import survivor_steps
 from balsad.balsadm.operations.recover.survivors import (
     SNAPSHOT,
 )
 from balsad.balsadm.operations.recover.v2_data import KEPT_V2
+from balsad.balsadm.survey.table.situation import RECOVER
 
 SALVAGED: Final = "salvaged.db"
 """Beside the journal: the db file that `recover data` has made from damaged files."""
@@ -66,12 +74,17 @@ class NewCluster(Operation[ClusterPlan]):
 
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
-        self._joining = [HostWork(host, self.plan.stamp) for host in self.plan.joining_hosts]
         self._source = KeptSource(self)
+        self._staged_patch = ""
+        """The ID of the db that this process has had the survivor's host make. That of an earlier one is not used."""
+
+    @property
+    def _founding(self) -> list[HostWork]:
+        return [HostWork(host, self.plan.stamp) for host in self.plan.founding_hosts]
 
     def intent(self) -> Intent:
         """Declare what changes, so that the runner can lock those hosts and verify the result."""
-        joined = tuple(KnownMember(name=work.name, peer_urls=work.host.peer_urls) for work in self._joining)
+        joined = tuple(KnownMember(name=host.name, peer_urls=host.peer_urls) for host in self.plan.joining_hosts)
         return Intent(
             hosts=self.plan.hosts,
             joined=joined,
@@ -80,6 +93,7 @@ class NewCluster(Operation[ClusterPlan]):
             data_version=self.plan.data_version,
             former_version=self.plan.former_version,
             is_new_cluster=True,
+            is_verified_on_hosts=self.plan.lacks_root,
             left_behind=self.plan.gone,
         )
 
@@ -90,7 +104,7 @@ class NewCluster(Operation[ClusterPlan]):
             yield
         finally:
             if END in self.journal.done and RebuildStep.COMPARE in self.journal.done:
-                self.journal.discard(NEW_DB)
+                self.journal.discard(NEW_DB, NEW_PATCH)
 
     def implied_goal(self) -> RebuildGoal:
         return RebuildGoal(wanted=self.plan.members)
@@ -115,25 +129,37 @@ class NewCluster(Operation[ClusterPlan]):
         return steps_to_repeat(self)
 
     def way_forward(self) -> list[Advice]:
+        if self.plan.later_hosts and RebuildStep.PLACE in self.journal.done:  # the new cluster may have writes
+            return [RECOVER]
         return [command_to_start_over(self)]
 
     def steps(self) -> list[Step]:
         plan = self.plan
-        members = ", ".join(plan.members)
+        fields = {
+            "members": ", ".join(host.name for host in plan.founding_hosts),
+            "member": plan.survivor,
+            "others": ", ".join(host.name for host in plan.later_hosts),
+            "paths": ", ".join(sorted({host.data_dir for host in plan.hosts})),
+        }
         places = ", ".join(dict.fromkeys(host.place for host in plan.hosts))
         steps = list(plan.relocation.steps_before_stop(self.journal))
         if plan.stages_first:
             text_id = "step.stage-survivor" if plan.is_from_survivor else ""
-            fields = {"members": members, "member": plan.survivor}
-            steps.append(Step(RebuildStep.STAGE, self._stage, fields, text_id=text_id))
+            steps.append(Step(RebuildStep.STAGE, self._stage, fields, text_id=text_id, is_listed=not text_id))
         steps.append(Step(RebuildStep.STOP, self._stop, {"hosts": places}))
         if plan.is_from_survivor:
-            steps += survivor_steps(self)
+            steps += survivor_steps(self, self._stage_patch)
         steps += plan.relocation.steps_after_stop(plan.stamp)
-        paths = ", ".join(sorted({host.data_dir for host in plan.hosts}))
-        steps.append(Step(RebuildStep.PLACE, self._place, {"paths": paths}, starts=plan.joining_hosts))
-        steps += plan.control_planes.restart_steps(plan.joining_hosts)
-        steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up))
+        started = [*plan.founding_hosts, *map(plan.host_of, plan.added_ids)]
+        text_id = "step.place-first" if plan.later_hosts else ""
+        steps.append(Step(RebuildStep.PLACE, self._place, fields, text_id=text_id, starts=started))
+        steps += plan.control_planes.restart_steps(plan.founding_hosts)
+        if plan.later_hosts:
+            steps.append(Step(RebuildStep.JOIN, self._join, fields))
+        steps += plan.control_planes.restart_steps(plan.later_hosts)
+        steps.append(
+            Step(RebuildStep.COMPARE, self._await_and_clean_up, text_id="step.await-all" if plan.lacks_root else "")
+        )
         return steps
 
     def outcome(self) -> Outcome:
@@ -145,16 +171,25 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _stage(self) -> None:
         """Send the new db to the hosts while the members still run, to shorten the downtime."""
-        reachable = on_all(self._joining, HostWork.can_stage)  # the volume of a running pod is not
-        receivers = [work for work, can_stage in zip(self._joining, reachable, strict=True) if can_stage]
-        self._send_new_db([work.host for work in receivers])
+        receivers = list(filter(HostWork.can_stage, self._founding))  # the volume of a running pod cannot be reached
+        if self.plan.is_patched:
+            self._stage_patch(self.plan)  # if the survivor's db has changed, FETCH makes another patch
+        else:
+            self._send_new_db([work.host for work in receivers])
         on_all(receivers, lambda work: work.require_space(0))  # a disk may have filled up during the transfer
         # The old cluster may have come back during the transfer, and accepted writes.
         self.runtime.data_gate.require_unchanged(self._data_to_replace())
 
+    def _stage_patch(self, plan: ClusterPlan) -> bool:
+        """Have the survivor's host make the new db. Returns False if its own db has changed since it was read."""
+        if self._staged_patch != plan.db_id:
+            is_staged = stage_patched(plan.host_of(plan.survivor), plan.stamp, self.journal.path(NEW_PATCH), plan.db_id)
+            self._staged_patch = plan.db_id if is_staged else ""
+        return bool(self._staged_patch)
+
     def _send_new_db(self, hosts: Sequence[MemberHost]) -> None:
-        """Send the new db to those of the hosts that lack it."""
-        if self.plan.has_new_db:  # in the journal of an earlier release, each member's archive contains its db
+        """Send the new db to those of the hosts that lack it. FETCH has staged a patch."""
+        if self.plan.has_new_db and not self.plan.is_patched:  # an earlier release had the db in each archive
             staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
 
     def _stop(self) -> None:
@@ -164,17 +199,17 @@ class NewCluster(Operation[ClusterPlan]):
 
     def _place(self) -> None:
         """Move the old data aside, install the new data, and start the members."""
-        plan = self.plan
+        plan, founding = self.plan, self._founding
         # STAGE may not have run, may have skipped a host, or may have sent a db that FETCH has discarded.
-        are_ready = on_all(self._joining, HostWork.is_ready_for_staging)  # not if an interrupted run has moved its data
-        self._send_new_db([work.host for work, is_ready in zip(self._joining, are_ready, strict=True) if is_ready])
+        are_ready = on_all(founding, HostWork.is_ready_for_staging)  # not if an interrupted run has moved its data
+        self._send_new_db([work.host for work, is_ready in zip(founding, are_ready, strict=True) if is_ready])
         # If the members that were declared lost serve again, the start would make a second cluster.
         verification.require_silent(self.cluster, plan.gone)
-        archives = {name: self.journal.path(archive_name(name)) for name in plan.members}
+        archives = {work.name: self.journal.path(archive_name(work.name)) for work in founding}
         # No member starts before all have their data: a StatefulSet creates a missing pod once the lower ones run.
         self.runtime.data_gate.set_aside(self._data_to_replace(), archives, on_approval=self._start_timeline)
         # All at once: a service that counts as started only when it serves waits for the others.
-        on_all(self._joining, lambda work: supervisor_of(work.host).start())
+        on_all(founding, lambda work: supervisor_of(work.host).start())
 
     def _start_timeline(self) -> None:
         """Record the new cluster in the backup targets, before continuous backup can connect to it."""
@@ -183,13 +218,35 @@ class NewCluster(Operation[ClusterPlan]):
                 self.runtime.session, self.runtime.output, plan.origin, plan.written_cluster_id, plan.revision
             )
 
-    def _await_and_clean_up(self) -> ClusterPlan:
-        """Wait until all members serve, clear the CORRUPT alarm, and delete work files. The goal compares the keys."""
+    def _join(self) -> None:
+        """Say that the first member serves, and add the others."""
+        cluster, plan, runtime = self.cluster, self.plan, self.runtime
+        endpoints = list(cluster.client.endpoints)
+        members = self._await_serving(RebuildStep.JOIN, [plan.first_member])
+        record_new_cluster(runtime.session, runtime.output.text, cluster, plan.written_cluster_id)
+        is_alone = sum(not member.member.isLearner for member in members) == 1
+        if is_alone and cluster.settled(cluster.accepts_writes):
+            runtime.output.add_result(serving_alone(runtime.session.connection.label, plan.first_member))
+        LaterMembers(self).join_all()
+        cluster.follow([*cluster.client.endpoints, *endpoints])
+
+    def _await_serving(self, step: RebuildStep, names: Sequence[str]) -> list[MemberStatus]:
+        """Wait until these members serve, and clear the CORRUPT alarm."""
         cluster = self.cluster
-        members = await_new_cluster(cluster, self.plan)
+        members = await_new_cluster(cluster, self.plan, names)
         # The source has brought its alarms along. All members have its keys, so this one would only refuse every write.
         if cluster.has_alarm("CORRUPT"):  # recorded first, because a resumed run would no longer see it
-            self.journal.write(RebuildStep.COMPARE, StepState.BEGUN, **facts_of(replace(self.plan, was_corrupt=True)))
+            self.journal.write(step, StepState.BEGUN, **facts_of(replace(self.plan, was_corrupt=True)))
         cluster.clear_alarm("CORRUPT")
-        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, program.ARCHIVE, *map(archive_name, self.plan.members))
-        return replace(self.plan, reported_cluster_id=f"{members[0].cluster_id:x}")
+        return members
+
+    def _await_and_clean_up(self) -> ClusterPlan:
+        """Wait until all members serve, and delete work files. The goal compares the keys."""
+        if self.plan.lacks_root:
+            require_serving_without_login(self.cluster, self.plan)
+            cluster_id = self.plan.written_cluster_id
+        else:
+            cluster_id = f"{self._await_serving(RebuildStep.COMPARE, self.plan.members)[0].cluster_id:x}"
+        archives = map(archive_name, self.plan.members)
+        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, RECORD_NAME, program.ARCHIVE, *archives)
+        return replace(self.plan, reported_cluster_id=cluster_id)

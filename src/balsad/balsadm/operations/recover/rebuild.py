@@ -14,9 +14,10 @@ invocation/repairs/rebuild.py creates the planner, and its runner calls `make_pl
 from __future__ import annotations
 
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Protocol
 
 from balsad.balsadm.base.journal import Journal
@@ -33,6 +34,7 @@ from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import revision_of
+from balsad.balsadm.operations.recover.first_member import first_of_restore, with_route_of_survivor
 from balsad.balsadm.operations.recover.old_cluster import refuse_forgotten_members
 from balsad.balsadm.operations.recover.old_leases import OldLeases
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
@@ -44,6 +46,7 @@ from balsad.balsadm.operations.recover.source_choice import SourceVerifier, Veri
 from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.source_report import SourceReport
 from balsad.balsadm.operations.recover.succession import revisions_on_hosts
+from balsad.balsadm.operations.recover.survivor_patch import make_patch
 from balsad.balsadm.operations.recover.survivors import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
@@ -151,7 +154,7 @@ class RebuildPlanner:
                 return self._from_damaged_data(plan)
             raise
         # Without --from, another member with an equal log replaces a chosen one whose data does not restore.
-        verifier = SourceVerifier(self.cluster, self.journal, old_cluster, plan.hosts)
+        verifier = SourceVerifier(self.cluster, self.journal, old_cluster, plan.hosts, partial(self._make_patch, plan))
         verified = verifier.first_intact(logs, chosen_log, from_name)
         if not from_name:
             self._check_automatic_choice(verified.log, plan, old_cluster)
@@ -159,7 +162,20 @@ class RebuildPlanner:
         report.describe(verified)
         if report.may_advise_start(plan, verified) and self.services.is_start_enough():
             report.advise_start(verified)
-        return self._with_survivor_data(plan, verified)
+        plan = self._with_survivor_data(plan, verified)
+        if plan.lacks_root:
+            self.output.find("root-lacking", severity="info")
+        return plan
+
+    def _with_survivor(self, plan: ClusterPlan, log: DataPosition) -> ClusterPlan:
+        is_named = bool(self.request.source_member)
+        plan = replace(plan, survivor=log.name, is_survivor_named=is_named, old_cluster_id=f"{log.cluster_id:x}")
+        return with_route_of_survivor(self.session, plan)
+
+    def _make_patch(self, plan: ClusterPlan, log: DataPosition) -> ClusterPlan | None:
+        plan = self._with_survivor(plan, log)
+        with _refusing():
+            return make_patch(replace(plan, stages_first=True), self.journal.directory) if plan.first_member else None
 
     def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, old_cluster: Membership) -> None:
         """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
@@ -171,13 +187,9 @@ class RebuildPlanner:
         """Record the survivor in the plan, and make the new data if there is a consistent copy of its files."""
         # Its data may be copied again after the stop. A deleted file that its process holds open would be gone by then.
         require_intact_files(reinspect(plan.host_of(source.log.name)))
-        plan = replace(
-            plan,
-            survivor=source.log.name,
-            is_survivor_named=bool(self.request.source_member),
-            old_cluster_id=f"{source.log.cluster_id:x}",
-            data_version=source.data_version,
-        )
+        if source.patched_plan is not None:
+            return source.patched_plan
+        plan = replace(self._with_survivor(plan, source.log), data_version=source.data_version)
         if source.copy is None:
             return plan  # its files are changing, so the steps copy them once it has stopped
         plan = with_applied_log(plan, self.journal.directory, source.copy.uncommitted)
@@ -219,6 +231,7 @@ class RebuildPlanner:
         if not self.cluster.serving(self.cluster.client.endpoints):  # only the files show the old revision
             revisions = revisions_on_hosts(self.output, plan.hosts)
             plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
+            plan = replace(plan, first_member=first_of_restore(self.session, plan, snapshot.path))
         self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
         if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
             self.output.find("v2-only", about=snapshot.name)
@@ -246,9 +259,15 @@ class RebuildPlanner:
         self.services.refuse_expired_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
-        """Call `make_data` before any member has stopped. A failure gets the exit code for "nothing was changed"."""
-        try:
+        with _refusing():
             return make_data(replace(plan, stages_first=True), source, self.journal.directory)
-        except Problem as problem:
-            problem.code = REFUSED
-            raise
+
+
+@contextmanager
+def _refusing() -> Iterator[None]:
+    """For work before any member has stopped. A failure gets the exit code for "nothing was changed"."""
+    try:
+        yield
+    except Problem as problem:
+        problem.code = REFUSED
+        raise

@@ -4,7 +4,7 @@ The runner calls `require` after the last step, with a fresh survey of the membe
 
 1. The wanted members are healthy, and the cluster has no others.
 2. Each has the cluster ID of the new data.
-3. Each has the source's keys.
+3. Each has the source's keys. If a host has made the new db from its own, they have as many, and agree on all.
 4. The servers that were stopped, and have not joined, are retired.
 """
 
@@ -17,12 +17,14 @@ from dataclasses import dataclass
 from google.protobuf.message import DecodeError
 
 from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.cluster.cluster_client import LONG_S
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, file_digest, have_hash_of_file, read_digest
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.new_data import NEW_DB
+from balsad.balsadm.operations.recover.root_access import require_serving_without_login
 from balsad.balsadm.output.progress import stage
 from balsad.errors import CompactedError
 from balsad.server.offline.errors import OpsError
@@ -39,6 +41,17 @@ class RebuildGoal(Goal[ClusterPlan]):
 
     def require(self, survey: FinalState, plan: ClusterPlan | None) -> None:
         assert plan is not None
+        names = set(plan.members)
+        if plan.lacks_root:  # the plan has said that the keys are not compared
+            require_serving_without_login(survey.cluster, plan)
+        else:
+            names = self._require_members_with_source(survey, plan)
+        for host in plan.hosts:
+            if host.name not in names:
+                survey.require_retired(host)
+
+    def _require_members_with_source(self, survey: FinalState, plan: ClusterPlan) -> set[str]:
+        """Returns the names of the members."""
         members = survey.selected(names=())  # all of them
         self._require_wanted_members(survey, members)
         for member in members:
@@ -46,11 +59,7 @@ class RebuildGoal(Goal[ClusterPlan]):
                 raise Problem("goal-other-data", member=member.name)
             _report_newer_series(survey, member, plan.former_version)
         _require_source(survey, members, plan)
-
-        names = {member.name for member in members}
-        for host in plan.hosts:
-            if host.name not in names:
-                survey.require_retired(host)
+        return {member.name for member in members}
 
     def _require_wanted_members(self, survey: FinalState, members: Sequence[MemberStatus]) -> None:
         """Require that each wanted member is healthy, and that the cluster has no other."""
@@ -83,7 +92,9 @@ def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: C
         raise Problem("goal-other-data", member=leader.name)
     followers = [cluster.caught_up(member.member.ID, member.name) for member in members if member.name != leader.name]
     digest = plan.source_digest  # empty, except in the journal of an earlier release that has removed the new db
-    if plan.has_new_db and not digest:
+    if plan.patched_key_count is not None:
+        _require_key_count(survey, leader, plan.revision, plan.patched_key_count)
+    elif plan.has_new_db and not digest:
         try:
             if have_hash_of_file(cluster, [leader, *followers], path, plan.revision):
                 return
@@ -94,6 +105,20 @@ def _require_source(survey: FinalState, members: Sequence[MemberStatus], plan: C
         _require_digest(survey, leader, plan.revision, digest)
     if followers:
         check_same_keys(cluster, *followers)
+
+
+def _require_key_count(survey: FinalState, member: MemberStatus, revision: int, expected: int) -> None:
+    """Count the keys of a member at a revision, which reads only its index. Warns if that is already compacted."""
+    try:
+        counted = survey.cluster.at(
+            member.endpoint,
+            lambda client: client.kv.get(b"\0", from_key=True, count_only=True, revision=revision, timeout=LONG_S),
+        )
+    except CompactedError:
+        survey.output.find("source-not-compared", revision=revision)
+        return
+    if counted.count != expected:
+        raise Problem("goal-other-data", member=member.name)
 
 
 def _require_digest(survey: FinalState, member: MemberStatus, revision: int, expected: str) -> None:

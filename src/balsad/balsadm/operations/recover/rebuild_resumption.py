@@ -5,10 +5,12 @@
     later, with a snapshot as the source     nothing is repeated; the data gate asks before more writes are lost
     before any data was replaced             STOP to MAKE are repeated if a member runs, or has more than the copy
     while data was being replaced            it is refused if a member with old data serves, or has more than the copy
-    after all data was replaced              nothing is repeated
+    after all data was replaced              nothing is repeated: the new cluster may have acknowledged writes
+
+A patch fits only one state of the survivor's db file, so it is made again until that member's data has been replaced.
 
 `NewCluster` calls it on resuming. Its steps are STAGE (send the new db), STOP, FETCH (make *the copy* of the source
-member's data dir), APPLY and MAKE (turn that into new data), PLACE (replace the old data), and COMPARE.
+member's data dir), APPLY and MAKE (turn that into new data), PLACE (replace the old data), JOIN, and COMPARE.
 
 All functions raise Problem.
 """
@@ -48,8 +50,8 @@ def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
     is_partly_replaced = len(with_old_data) < len(plan.hosts)
     if is_partly_replaced:
         _require_unused(operation, with_old_data, newer)
-        return ()
-    if newer or any(_is_running(host) for host in with_old_data):
+    needs_patch = plan.is_patched and plan.host_of(plan.survivor) in with_old_data
+    if needs_patch or (not is_partly_replaced and (newer or any(map(_is_running, with_old_data)))):
         return (RebuildStep.MAKE, RebuildStep.APPLY, RebuildStep.FETCH, RebuildStep.STOP)
     return ()
 

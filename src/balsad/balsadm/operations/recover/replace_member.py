@@ -19,7 +19,7 @@ The runner in engine/ executes `steps()`, and repeats an interrupted one. A step
 from __future__ import annotations
 
 import shlex
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from enum import StrEnum
 from typing import Final
@@ -38,13 +38,12 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
 from balsad.balsadm.operations.recover.control_planes import advise_restart_of_clients
-from balsad.balsadm.operations.recover.member_exchange import add_replacement, remove_old_member
+from balsad.balsadm.operations.recover.member_exchange import add_member, promote_learner, remove_member
 from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.balsadm.texts import Note
-from balsad.errors import MemberNotLearnerError
 
 BACKUP: Final = "before.db"
 _ALARM_WITHOUT_MEMBER: Final = 0
@@ -201,8 +200,10 @@ class ReplaceMember(Operation[MemberPlan]):
             self._host.require_space(leader.dbSize)
 
     def _exchange(self) -> MemberPlan:
-        remove_old_member(self.cluster, self.plan)
-        return replace(self.plan, new_id=add_replacement(self.cluster, self.plan))
+        plan = self.plan
+        remove_member(self.cluster, plan.old_id)
+        new_id = add_member(self.cluster, plan.peer_urls, is_learner=plan.is_learner, old_id=plan.old_id)
+        return replace(plan, new_id=new_id)
 
     def _make_data(self) -> MemberPlan:
         """Write the archive of an empty data dir with the new member's ID."""
@@ -223,15 +224,8 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _promote(self) -> None:
         """Make the learner a voter once it has the data."""
-        cluster, new_id = self.cluster, self.plan.new_id
-
-        def promote() -> bool:
-            with suppress(MemberNotLearnerError):  # done by a run that was killed
-                cluster.run(cluster.client.cluster.promote(new_id, timeout=cluster.timeout_s))
-            return True
-
-        await_data(cluster, self.plan.host, new_id)
-        cluster.until("promote", promote, member=self.plan.member)
+        await_data(self.cluster, self.plan.host, self.plan.new_id)
+        promote_learner(self.cluster, self.plan.new_id, self.plan.member)
 
     def _await_and_clean_up(self) -> None:
         """Wait until the new member has caught up, and clean up after the repair. The goal compares its keys."""

@@ -1,6 +1,7 @@
 """Verifies, for the planner of a rebuild, that the data of the member with the newest log restores.
 
-That member's db file may be damaged. So its files are copied to this machine, and its log is applied to the copy:
+If it starts alone, making its patch verifies it (survivor_patch.py). Otherwise, or if that fails, its files are
+copied to this machine, and its log is applied to the copy:
 
     the copy                                 the member    `VerifiedSource.copy`
     restores, and the files did not change   is accepted   is kept: the planner makes the new data from it
@@ -17,7 +18,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Final
@@ -32,6 +33,7 @@ from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import storage_version
 from balsad.balsadm.operations.recover.survivors import COPY, SNAPSHOT, apply_whole_log
 from balsad.balsadm.survey.member_files.positions import DataPosition
@@ -59,6 +61,8 @@ class VerifiedSource:
     data_version: str
     """The oldest release that opens its data."""
     copy: StableCopy | None = None
+    patched_plan: ClusterPlan | None = None
+    """The plan with the new data, if that is a patch."""
     all_logs: Sequence[DataPosition] = ()
     """The logs of all members, also the unreadable ones, for the report."""
     damage: Mapping[str, str] = field(default_factory=dict)
@@ -81,6 +85,7 @@ class SourceVerifier:
     journal: Journal
     known: Membership
     hosts: Sequence[MemberHost]
+    make_patch: Callable[[DataPosition], ClusterPlan | None] = lambda _log: None
 
     def first_intact(self, logs: Sequence[DataPosition], best: DataPosition, wanted: str) -> VerifiedSource:
         """Return the first member whose log equals `best` and whose data restores.
@@ -100,6 +105,8 @@ class SourceVerifier:
 
     def _verify(self, log: DataPosition) -> VerifiedSource:
         """Verify a member by its files or by its snapshot. Raises _DamagedError."""
+        if (plan := self.make_patch(log)) is not None:
+            return VerifiedSource(log=log, data_version=plan.data_version, patched_plan=plan)
         is_running_pod = log.is_reported
         # A pod's files are unchecked, and may not outlast the stop, so its snapshot is kept as a backup.
         keep_as = self.journal.path(_BACKUP) if is_running_pod else None

@@ -5,6 +5,8 @@
 The planner calls it before any member stops. Only for a survivor whose files still change does a later step call it.
 It works in the journal's directory, where COPY is the fetched data dir of a member, and NEW_DB is the result.
 
+An intact survivor that starts alone needs only the last of these stages: see survivor_patch.py.
+
 Two flags tell the three kinds of source apart:
 
     source                     `source.is_from_member`   `plan.is_from_survivor`   over the quota
@@ -18,6 +20,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.problem import os_errors_as
@@ -25,8 +28,9 @@ from balsad.balsadm.base.state_dir import is_scratch_file
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
-from balsad.balsadm.hosts.data_origin import read_marks
+from balsad.balsadm.hosts.data_origin import RECORD_NAME, read_marks
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.db_patch import PatchedDb
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -37,6 +41,7 @@ from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.operations.recover.v2_data import carried_over, record_kept, supports_v2
 from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.balsadm.survey.write_loss.snapshot_mark import read_mark
+from balsad.server.env import Disk
 from balsad.server.offline.db_file import open_view
 
 _NO_QUOTA: Final = 0
@@ -63,11 +68,11 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
     """Write the new db and each member's archive to `directory`, and return the updated plan. Raises Problem."""
     if not source.is_from_member:
         verify_source(source.path, source.name)
-    plan = _with_source_described(plan, source)
+    plan = with_source_described(plan, source.path, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
 
     hosts = plan.joining_hosts
     db = os.path.join(directory, NEW_DB)
-    quota_bytes = min((host.quota_bytes for host in hosts if host.quota_bytes > 0), default=_NO_QUOTA)
+    quota_bytes = quota_of(plan)
     with os_errors_as("system", path=db):
         compact_source(
             source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
@@ -81,19 +86,40 @@ def make_data(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterP
         plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
 
     v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
-    record_kept(directory, v2)
+    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=plan.applied_log[1])
 
-    marks = tuple(sorted({mark for own_marks in on_all(hosts, read_marks) for mark in own_marks}))
+
+def quota_of(plan: ClusterPlan) -> int:
+    """The lowest quota of the new members; 0 if none is known."""
+    return min((host.quota_bytes for host in plan.joining_hosts if host.quota_bytes > 0), default=_NO_QUOTA)
+
+
+def write_new_data(
+    plan: ClusterPlan,
+    db: str,
+    directory: str,
+    v2: V2State,
+    drops_v2_keys: bool,
+    source_index: int,
+    patched: PatchedDb | None = None,
+) -> ClusterPlan:
+    """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem."""
+    record_kept(directory, v2)
+    marks = tuple(sorted({mark for own_marks in on_all(plan.joining_hosts, read_marks) for mark in own_marks}))
     data = write_archives(
         db,
-        hosts,
+        plan.founding_hosts,
         directory,
         plan.token,
         plan.old_revision_min,
         includes_db=False,
         v2_tree=v2.saved,
         earlier_marks=marks,
+        source_index=source_index,
+        patched=patched,
     )
+    if plan.later_hosts:
+        Path(directory, RECORD_NAME).write_bytes(data.record.encode())
     return replace(
         plan,
         revision=data.revision,
@@ -117,13 +143,15 @@ def _read_v2_keys(
     return V2State(), False
 
 
-def _with_source_described(plan: ClusterPlan, source: SourceFile) -> ClusterPlan:
+def with_source_described(
+    plan: ClusterPlan, path: str, disk: Disk | None = None, *, is_partial: bool = False, salvaged_from: str = ""
+) -> ClusterPlan:
     """Record where the source ends and which releases can open it, before a compaction changes the file."""
-    with open_view(source.path) as view:
-        mark = read_mark(view, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
+    with open_view(path, disk) as view:
+        mark = read_mark(view, is_partial=is_partial, salvaged_from=salvaged_from)
         if (series := cluster_series(view)) is not None:
             plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
-    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(source.path))
+    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(path, disk))
 
 
 def with_applied_log(plan: ClusterPlan, directory: str, uncommitted_entries: int) -> ClusterPlan:

@@ -1,6 +1,6 @@
 """Checks whether the local copy of a survivor's data is still current. All functions raise Problem.
 
-    the survivor's data dir -> COPY, beside the journal -> NEW_DB, which the new members get
+    the survivor's data dir -> COPY, beside the journal -> NEW_DB, which the new members get; or NEW_PATCH
 
 Either can become outdated: members run until the operation stops them, and may be started after an interruption.
 """
@@ -14,7 +14,8 @@ from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
-from balsad.balsadm.operations.recover.new_data import NEW_DB
+from balsad.balsadm.operations.recover.new_data import NEW_DB, NEW_PATCH
+from balsad.balsadm.operations.recover.survivor_patch import read_patched_source
 from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.survey.member_files.histories import may_share_history
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy, read_positions
@@ -23,7 +24,7 @@ from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 
 def is_db_current(plan: ClusterPlan, journal: Journal) -> bool:
     """Whether the new db exists, and has everything that the surviving member has now."""
-    if not plan.has_new_db or not os.path.exists(journal.path(NEW_DB)):
+    if not plan.has_new_db or not os.path.exists(journal.path(NEW_PATCH if plan.is_patched else NEW_DB)):
         return False
     (log,) = read_positions([plan.host_of(plan.survivor)])
     copy = copied_log(plan, journal)
@@ -50,7 +51,8 @@ def newer_logs(
 
 
 def copied_log(plan: ClusterPlan, journal: Journal) -> DataPosition:
-    return read_copy(plan.survivor, journal.path(COPY))
+    read = read_patched_source if plan.is_patched else read_copy
+    return read(plan.survivor, journal.path(COPY))
 
 
 def planned_first(logs: Sequence[DataPosition], source: str) -> list[DataPosition]:

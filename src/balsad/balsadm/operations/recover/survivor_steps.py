@@ -4,6 +4,8 @@
 
     the survivor's data dir -FETCH-> COPY -APPLY-> SNAPSHOT -MAKE-> NEW_DB, and an archive with each member's log
 
+For a survivor that starts alone, FETCH does all of it if it can: see survivor_patch.py.
+
 Usually the planner has done all this before the stop, and `plan.has_new_db` is true. The steps then change nothing,
 unless FETCH finds that a log has grown since. It then discards the new db, so that APPLY and MAKE make it again.
 
@@ -13,7 +15,7 @@ Each step returns the updated plan, which the runner stores in the journal. All 
 from __future__ import annotations
 
 import os
-from dataclasses import replace
+from collections.abc import Callable
 from functools import partial
 
 from balsad.balsadm.base.problem import DoesNotRestore, Problem
@@ -21,11 +23,12 @@ from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.steps import Operation, Step
+from balsad.balsadm.operations.engine.steps import Operation, Step, StepState, facts_of
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.recover.new_data import NEW_DB
+from balsad.balsadm.operations.recover.new_data import NEW_DB, NEW_PATCH
 from balsad.balsadm.operations.recover.source_conversion import SourceFile, make_data, with_applied_log
 from balsad.balsadm.operations.recover.survivor_copy import is_db_current, planned_first
+from balsad.balsadm.operations.recover.survivor_patch import make_patch
 from balsad.balsadm.operations.recover.survivors import (
     COPY,
     SNAPSHOT,
@@ -35,26 +38,33 @@ from balsad.balsadm.operations.recover.survivors import (
 )
 
 
-def survivor_steps(rebuild: Operation[ClusterPlan]) -> list[Step]:
-    plan = rebuild.plan
+def survivor_steps(rebuild: Operation[ClusterPlan], stage_patch: Callable[[ClusterPlan], bool]) -> list[Step]:
+    """`stage_patch` has the survivor's host make the new db, and returns False if its own has changed."""
+    fields = {"member": rebuild.plan.survivor}
     return [
-        Step(RebuildStep.FETCH, partial(_fetch, rebuild), {"member": plan.survivor}),
-        Step(RebuildStep.APPLY, partial(_apply, rebuild), {"member": plan.survivor}),
-        Step(RebuildStep.MAKE, partial(_make, rebuild), {"members": ", ".join(plan.members)}),
+        Step(RebuildStep.FETCH, partial(_fetch, rebuild, stage_patch), fields, is_listed=False),
+        Step(RebuildStep.APPLY, partial(_apply, rebuild), fields, is_listed=False),
+        Step(RebuildStep.MAKE, partial(_make, rebuild), fields, is_listed=False),
     ]
 
 
-def _fetch(rebuild: Operation[ClusterPlan]) -> ClusterPlan:
+def _fetch(rebuild: Operation[ClusterPlan], stage_patch: Callable[[ClusterPlan], bool]) -> ClusterPlan:
     """Copy the best survivor's data dir, unless the new db already has all its writes."""
     plan, journal = rebuild.plan, rebuild.journal
     survivor = plan.survivor if plan.is_survivor_named else _newest_survivor(plan, journal.directory)
-    if survivor == plan.survivor and is_db_current(plan, journal):
+    if survivor == plan.survivor and is_db_current(plan, journal) and (not plan.is_patched or stage_patch(plan)):
         return plan
 
-    journal.discard(NEW_DB, SNAPSHOT, *map(archive_name, plan.members))
+    journal.discard(NEW_DB, NEW_PATCH, SNAPSHOT, *map(archive_name, plan.members))
     on_all(plan.joining_hosts, lambda host: staging.discard(host, plan.stamp))  # their copies of the outdated db
+    plan = plan.without_new_db().with_survivor(survivor)
+    # A run that is killed from here on must not take the new files for those of the old plan.
+    journal.write(RebuildStep.FETCH, StepState.BEGUN, **facts_of(plan))
+    patched = make_patch(plan, journal.directory) if plan.is_survivor_first else None
+    if patched is not None and stage_patch(patched):
+        return patched
     HostWork(plan.host_of(survivor), plan.stamp).fetch_data_dir(journal.path(COPY))
-    return replace(plan.without_new_db(), survivor=survivor)
+    return plan
 
 
 def _newest_survivor(plan: ClusterPlan, directory: str) -> str:

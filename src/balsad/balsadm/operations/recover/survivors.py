@@ -5,14 +5,11 @@ whereas `etcd --force-new-cluster` would truncate it.
 
 A rebuild calls `survey`, `choose_survivor` and `apply_whole_log`, in this order. As in Raft, the term counts first: of
 two logs that end at term 2, index 90 and at term 3, index 80, the second is newer.
-
-The simulator (sim/rebuild.py) calls `commit_whole_log` instead of `apply_whole_log`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import closing
 from typing import Final, TypeAlias
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
@@ -22,10 +19,6 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.transport.machine import FilesInUse
 from balsad.balsadm.survey.member_files.histories import may_share_history, newest_log
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
-from balsad.server.env import Disk
-from balsad.server.raft.messages import HardState
-from balsad.server.storage import Wal, WalOptions, WalSnapshot
-from balsad.server.storage.wal import INLINE, valid_snapshot_entries
 
 Survivor: TypeAlias = DataPosition
 COPY: Final = "copy"
@@ -82,15 +75,3 @@ def apply_whole_log(data_dir: str, scratch: str, path: str) -> int:
     Returns the number of entries above the commit index. Raises Problem if anything would be lost.
     """
     return salvage_all(data_dir, scratch, path).uncommitted
-
-
-def commit_whole_log(disk: Disk, wal_dir: str) -> int:
-    """Move a log's commit index to its last entry, so that a start applies them all. Returns by how much it moved."""
-    snapshots = valid_snapshot_entries(disk, wal_dir)
-    start = snapshots[-1] if snapshots else WalSnapshot()
-    wal, replay = Wal.open_and_read(disk, wal_dir, WalSnapshot(start.index, start.term), WalOptions(sync=INLINE))
-    with closing(wal):
-        last = replay.entries[-1].index if replay.entries else start.index
-        hard = replay.hard_state
-        wal.save(HardState(hard.term, hard.vote, last), [])
-    return last - hard.commit

@@ -142,7 +142,7 @@ class _ServingMember(Current):
     def log(self) -> DataPosition | None:
         if self._host is not None:
             with self.search.skipping(self.copy.name):
-                return read_positions([self._host])[0]
+                return read_positions([self._host], whole_log=True)[0]
         return None  # also after a failed read, which `skipping` catches and records
 
     @cached_property

@@ -92,11 +92,11 @@ def read_db_state(view: View) -> DbState:
     )
 
 
-def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState) -> DataPosition:
-    """Read a log on this machine, and combine it with the state of its db file."""
+def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState, since: int = 0) -> DataPosition:
+    """Read a log on this machine, and combine it with the state of its db file. `since`: see `summarize_log`."""
     was_always_alone = len(db.stored.members + db.stored.zombies) == 1 and not db.stored.removed
     try:
-        log = summarize_log(disk, wal_dir, was_always_alone=was_always_alone)
+        log = summarize_log(disk, wal_dir, was_always_alone=was_always_alone, since=since)
     except StorageError as error:
         return replace(db.position(name), reason=str(error))
     last = log.entries[-1] if log.entries else log.start

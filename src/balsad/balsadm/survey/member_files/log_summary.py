@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import json
 import zlib
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -23,8 +23,11 @@ from balsad.base.wire import WireError
 from balsad.server.env import Disk
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType
-from balsad.server.storage import WalSnapshot
+from balsad.server.storage import StorageError, WalSnapshot
 from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
+from balsad.server.storage.wal.replay import Decoder, Replay
+from balsad.server.storage.wal.replay import replay as replay_log
+from balsad.server.storage.wal.segments import segments_from
 from balsad.server.v2store import is_of_clients, request_in
 
 _KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
@@ -110,12 +113,19 @@ class LogSummary:
         return tuple(members.values()), frozenset(removed)
 
 
-def summarize_log(disk: Disk, wal_dir: str, *, was_always_alone: bool) -> LogSummary:
-    """Read a WAL. `was_always_alone` says that its member has never had a peer. Raises StorageError."""
+def summarize_log(disk: Disk, wal_dir: str, *, was_always_alone: bool, since: int = 0) -> LogSummary:
+    """Read a WAL. `was_always_alone` says that its member has never had a peer. Raises StorageError.
+
+    With `since`, the directory has only the segments from that committed entry on. It is read as if the member had
+    taken a Raft snapshot there.
+    """
     snapshots = valid_snapshot_entries(disk, wal_dir)
     start = snapshots[-1] if snapshots else WalSnapshot()
-    requests = _RequestRecorder(start.index, was_always_alone=was_always_alone)
-    replay = read_log(disk, wal_dir, start, requests.record)
+    requests = _RequestRecorder(max(start.index, since), was_always_alone=was_always_alone)
+    if start.index < since:
+        start, replay = _replay_since(disk, wal_dir, since, requests.record)
+    else:
+        replay = read_log(disk, wal_dir, start, requests.record)
     member_id, cluster_id = decode_metadata(replay.metadata)
     return LogSummary(
         cluster_id=cluster_id,
@@ -128,6 +138,17 @@ def summarize_log(disk: Disk, wal_dir: str, *, was_always_alone: bool) -> LogSum
         discarded=requests.discarded,
         has_v2_writes=requests.has_v2_writes,
     )
+
+
+def _replay_since(
+    disk: Disk, wal_dir: str, index: int, abridge: Callable[[Entry], Entry]
+) -> tuple[WalSnapshot, Replay]:
+    """Read the entries after a committed one, and return them with its position."""
+    with closing(Decoder(disk, segments_from(disk, wal_dir, index), stop_when_torn=True)) as decoder:
+        replayed = replay_log(decoder, WalSnapshot(index - 1, 0), abridge, is_recorded=False)
+    if not replayed.entries:
+        raise StorageError(wal_dir, f"wal: entry {index} not found")
+    return WalSnapshot(index, replayed.entries.pop(0).term), replayed
 
 
 class _RequestRecorder:

@@ -8,6 +8,7 @@ The member may be running or stopped. Nothing is changed. If the files cannot be
     a running pod uses them             the position is what its API reports, or FilesInUse is raised
 
 The db file is read in place, a few pages of it. The log is copied here, and local_positions.py combines the two.
+Of a long log, only the recent part is read: what the db file lacks, and some entries before it to compare members.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Hashable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import Final
@@ -27,6 +28,7 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
+from balsad.balsadm.hosts.last_segment import fetch_segments_since
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of, on_all
@@ -53,22 +55,23 @@ __all__ = [
     "stored_members",
 ]
 
-_position_cache: Final[dict[tuple[str, str, str], DataPosition]] = {}
-"""By host, data dir and fingerprint: a log is transferred again only if its files have changed."""
+_OVERLAP_ENTRIES: Final = 1000
+_position_cache: Final[dict[tuple[str, str, Hashable, bool], DataPosition]] = {}
+"""By host, data dir, fingerprint and `whole_log`: a log is transferred again only if its files have changed."""
 
 
 def read_positions(
-    hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None
+    hosts: Sequence[MemberHost], directory: str = "", *, or_ask: ClusterClient | None = None, whole_log: bool = False
 ) -> list[DataPosition]:
     """Read the files of these members. Raises Problem if a host fails or denies access, and OSError.
 
     `directory` briefly holds a copy of each log. A member whose files are in use is asked through `or_ask`. Without
-    that, it raises FilesInUse.
+    that, it raises FilesInUse. `whole_log` is for a comparison with older data.
     """
 
     def read(host: MemberHost) -> DataPosition | None:
         try:
-            return _read_host(host, scratch)
+            return _read_host(host, scratch, whole_log=whole_log)
         except FilesInUse:
             if or_ask is None:
                 raise
@@ -102,33 +105,57 @@ def _ask_member(cluster: ClusterClient | None, host: MemberHost) -> DataPosition
     )
 
 
-def _read_host(host: MemberHost, directory: str) -> DataPosition:
+def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosition:
     """Read one member's files, unless they are unchanged since the last time. Damage becomes a reason."""
     fingerprint = placement.fingerprint(host)
-    key = (host.ssh, host.data_dir, fingerprint)
+    key = (host.ssh, host.data_dir, fingerprint, whole_log)
     if fingerprint and key in _position_cache:
         return replace(_position_cache[key], name=host.name)
     try:
         db = read_db(host, read_db_state) or DbState()
     except UnreadableDb as problem:
         db = DbState(reason=str(problem.facts["reason"]))
-    position = replace(_with_log(host, db, directory), fingerprint=fingerprint)
+    # A clean stop commits the db file once more, without any change to its content or to the log.
+    content_key = (host.ssh, host.data_dir, (placement.log_part(fingerprint), db), whole_log)
+    position = _position_cache.get(content_key)
+    if position is None and not whole_log:
+        with tempfile.TemporaryDirectory(dir=directory) as copy:
+            position = fetch_recent_log(host, db, copy)
+    position = replace(position or _with_log(host, db, directory), name=host.name, fingerprint=fingerprint)
     if position.has_log and not position.db_reason:
-        _position_cache[key] = position
+        _position_cache[key] = _position_cache[content_key] = position
     else:
         _require_permission(host)
     return position
 
 
+def fetch_recent_log(host: MemberHost, db: DbState, directory: str) -> DataPosition | None:
+    """Transfer the recent part of a long log, and return the position. None if all of it must be read to know that."""
+    since = db.stored.index - _OVERLAP_ENTRIES
+    # Only the log's Raft snapshot shows whether seeming zombies vote.
+    if since < 1 or db.reason or db.stored.zombies or host.pod:
+        return None
+    try:
+        if not fetch_segments_since(machine_of(host), host.log_dir, since, directory):
+            return None
+    except HostFailed:  # the transfer of the whole log finds out why
+        return None
+    position = read_recent_log(host.name, directory, db)
+    return position if position.has_log and not position.is_log_truncated else None
+
+
+def read_recent_log(name: str, directory: str, db: DbState) -> DataPosition:
+    """The position of what `fetch_recent_log` has transferred."""
+    written = max(file.stat().st_mtime for file in os.scandir(directory))
+    since = db.stored.index - _OVERLAP_ENTRIES
+    return replace(read_local_log(real_env().disk, name, directory, db, since), written=written)
+
+
 def _require_permission(host: MemberHost) -> None:
     if host.pod:
         return  # `placement.fingerprint` has checked that
-    if path := denied_data_path(machine_of(host), host.data_dir, _wal_dir(host)):
+    if path := denied_data_path(machine_of(host), host.data_dir, host.log_dir):
         raise PermissionMissing(host, path)
-
-
-def _wal_dir(host: MemberHost) -> str:
-    return host.wal_dir or f"{host.data_dir}/member/wal"
 
 
 def read_stored(host: MemberHost, db_path: str, wal_dir: str = "") -> DataPosition:
@@ -149,11 +176,11 @@ def _with_log(host: MemberHost, db: DbState, directory: str, *, is_untrusted: bo
             else:
                 HostWork(host, "").fetch("wal", copy)
         except HostFailed as problem:
-            if is_untrusted or not is_log_readable(machine_of(host), _wal_dir(host)):
+            if is_untrusted or not is_log_readable(machine_of(host), host.log_dir):
                 return replace(db.position(host.name), reason=str(problem.facts["reason"]))
             shutil.rmtree(copy)
             HostWork(host, "").fetch("wal", copy)  # a running member may have purged a segment during the first attempt
         written = max((file.stat().st_mtime for file in os.scandir(copy)), default=None)
         position = read_local_log(real_env().disk, host.name, copy, db)
-    reason = position.reason.replace(copy, _wal_dir(host))
+    reason = position.reason.replace(copy, host.log_dir)
     return replace(position, written=written, reason=reason)

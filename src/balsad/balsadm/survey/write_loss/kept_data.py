@@ -23,6 +23,7 @@ from balsad.balsadm.survey.member_files.histories import (
     newest_log,
 )
 from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, Loss, LossKind
 
 
@@ -112,7 +113,8 @@ def whole_history(position: DataPosition) -> Loss | None:
     if not position.has_writes:
         return None
     if not position.has_known_revision:  # its db cannot be read
-        return member_loss(position, LossKind.ENTRIES, position.begins + len(position.writes))
+        dropped = position.begins % REVISIONS_AHEAD  # a rebuild skips whole billions of indexes
+        return member_loss(position, LossKind.ENTRIES, dropped + len(position.writes))
     # The first write to a key has revision 2. Writes to users and leases have none.
     count = max(position.revision - 1, len(position.writes))
     loss = member_loss(position, LossKind.HISTORY, count, min(2, position.revision))

@@ -103,7 +103,7 @@ def _read_kept_log(cluster: ClusterClient, member: MemberStatus) -> DataPosition
         known = KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs))
         with suppress(Problem, OSError), visiting(DISK_WORK_S):
             host = inspect_installation(known, connection.host_settings(member.name)).host
-            if host.data_dir and (log := read_positions([host])[0]).member_id == member.member.ID:
+            if host.data_dir and (log := read_positions([host], whole_log=True)[0]).member_id == member.member.ID:
                 return log
     return None
 

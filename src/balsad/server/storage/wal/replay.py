@@ -292,11 +292,13 @@ class Decoder:
         return WalError(self.path, reason, offset=self.start)
 
 
-def replay(decoder: Decoder, start: WalSnapshot, abridge: Callable[[Entry], Entry] | None = None) -> Replay:
+def replay(
+    decoder: Decoder, start: WalSnapshot, abridge: Callable[[Entry], Entry] | None = None, *, is_recorded: bool = True
+) -> Replay:
     """Read a log to its end, without entries that were replaced later.
 
     Entries above the HardState's commit index may still be replaced, so they must not be applied yet.
-    `abridge` returns what is kept in memory of an entry.
+    `abridge` returns what is kept in memory of an entry. Without `is_recorded`, `start` is any committed index.
     Raises: WalTornError, and other WalErrors for an invalid log.
     """
     metadata: bytes | None = None
@@ -350,7 +352,7 @@ def replay(decoder: Decoder, start: WalSnapshot, abridge: Callable[[Entry], Entr
             break
         elif kind != CRC:
             raise decoder.error(f"unexpected block type {kind}")
-    if not found_snapshot:
+    if is_recorded and not found_snapshot:
         raise WalSnapshotNotFoundError(decoder.path, f"wal: snapshot not found: index {start.index}, term {start.term}")
     return Replay(metadata or b"", hard_state, entries, is_from_leader=is_from_leader)
 
