@@ -96,6 +96,9 @@ PARTS: Final = (
             "tests/e2e/operator/test_operator_installations.py",
             "tests/e2e/operator/test_operator_supervisors.py",
         )),
+        ("kubeadm", "rarer disasters on three control planes; needs the Kubernetes programs of .ci/run", 15, (
+            "tests/e2e/operator/test_operator_control_planes.py",
+        )),
         ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 30, (
             "tests/e2e/operator/test_operator_pods.py",
         )),

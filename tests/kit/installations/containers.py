@@ -25,13 +25,12 @@ sandbox_image = "localhost/pause:1"
 disable_apparmor = true
 disable_hugetlb_controller = true
 restrict_oom_score_adj = true
+cni.bin_dir = "/usr/lib/cni"
 """
-_KUBELET = {
+KUBELET_SETTINGS = {
     "apiVersion": "kubelet.config.k8s.io/v1beta1",
     "kind": "KubeletConfiguration",
     "staticPodPath": os.path.dirname(MANIFEST),
-    "authentication": {"webhook": {"enabled": False}},
-    "authorization": {"mode": "AlwaysAllow"},
     "cgroupDriver": "cgroupfs",
     "resolvConf": "",
     "makeIPTablesUtilChains": False,
@@ -41,6 +40,11 @@ _KUBELET = {
     "imageGCHighThresholdPercent": 100,
     "evictionHard": {"nodefs.available": "0%", "imagefs.available": "0%"},
 }
+_WITHOUT_API_SERVER = {"authentication": {"webhook": {"enabled": False}}, "authorization": {"mode": "AlwaysAllow"}}
+
+
+def kubernetes_tool(name):
+    return f"{os.environ.get('KUBERNETES_BIN', '/nonexistent')}/{name}"
 
 
 def etcd_image(series):
@@ -155,7 +159,7 @@ class Kubeadm(InContainer):
             pytest.skip("KUBERNETES_BIN does not name a directory with kubeadm, kubelet, kube-apiserver and kubectl")
 
     def _tool(self, name):
-        return f"{os.environ.get('KUBERNETES_BIN', '/nonexistent')}/{name}"
+        return kubernetes_tool(name)
 
     def start_runtime(self, host):
         host.write("/etc/containerd/config.toml", _CONTAINERD)
@@ -169,7 +173,7 @@ class Kubeadm(InContainer):
         kubeadm = self._tool("kubeadm")
         version = re.match(r"v[\d.]+", host.run(f"{kubeadm} version -o short"))[0]
         host.write("/etc/kubeadm.yaml", self._kubeadm_config(host, settings, version))
-        host.write("/var/lib/kubelet/config.yaml", yaml.safe_dump(_KUBELET))
+        host.write("/var/lib/kubelet/config.yaml", yaml.safe_dump(KUBELET_SETTINGS | _WITHOUT_API_SERVER))
         kubelet = f"ExecStart={self._tool('kubelet')} --config=/var/lib/kubelet/config.yaml --node-ip={host.address}"
         phases = ["certs all", "etcd local"]
         if host.name == "m1":
