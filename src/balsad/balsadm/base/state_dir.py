@@ -69,8 +69,10 @@ def state_root(environ: Mapping[str, str]) -> str:
 
 
 def state_dir(environ: Mapping[str, str], *below: str) -> str:
-    """A directory below `state_root`, made with mode 0700. Raises Problem."""
-    path = os.path.join(state_root(environ), *below)
+    """A directory below `state_root`. It, the root and those between are made with mode 0700. Raises Problem."""
+    root = state_root(environ)
+    path = os.path.join(root, *below)
     with os_errors_as("no-state-dir", code=USAGE, path=path):
-        os.makedirs(path, mode=0o700, exist_ok=True)
+        for depth in range(len(below) + 1):  # `makedirs` gives the mode only to the last directory
+            os.makedirs(os.path.join(root, *below[:depth]), mode=0o700, exist_ok=True)
     return path
