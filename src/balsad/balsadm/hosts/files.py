@@ -49,10 +49,6 @@ def kept_path(path: str, stamp: str) -> str:
     return f"{path}.before-{stamp}"
 
 
-def run_with_input(machine: Machine, command: str, data: bytes) -> str:
-    return machine.run(command, send=data)
-
-
 def exists(machine: Machine, path: str) -> bool:
     return bool(machine.run(_SCRIPT.call("check", "-e", path)))
 

@@ -251,7 +251,7 @@ class Output:
         self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))))
 
     def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
-        """`say`, in colour on a terminal."""
+        """`say`, in colour on a terminal. Only released programs call this."""
         self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))), color)
 
     def line(self, text: str = "", color: Color | None = None) -> None:
@@ -303,7 +303,7 @@ class Output:
 
     @contextmanager
     def muted_text(self) -> Iterator[None]:
-        """For findings that were already described: they are only added to the JSON object."""
+        """Add findings only to the JSON object. Only released programs call this."""
         output_format, self.format = self.format, "json"
         try:
             yield

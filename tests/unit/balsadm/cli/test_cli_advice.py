@@ -74,14 +74,25 @@ def filled(template):
     return re.sub(r"\{\w+\}", VALUE, template).rstrip(". ")
 
 
-def test_declared_commands_are_complete_and_use_fields_of_their_message():
+def facts_always_given(problem_id):
+    """The keywords that every call with this problem ID passes; none if there is no such call."""
+    sources = (path.read_text() for path in Path(package.__file__).parent.rglob("*.py"))
+    trees = [ast.parse(source) for source in sources if f'"{problem_id}"' in source]
+    calls = [node for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Call) and node.args]
+    raising = [call for call in calls if getattr(call.args[0], "value", None) == problem_id]
+    given = [{keyword.arg for keyword in call.keywords} for call in raising]
+    return set.intersection(*given) if given else set()
+
+
+def test_declared_commands_are_complete_and_use_facts_of_their_problem():
     for id, templates in NEXT_COMMANDS.items():
         fields = {name for _, name, _, _ in string.Formatter().parse(ENGLISH[f"problem.{id}"])}
         for template in templates:
             if isinstance(template, str):
                 assert template in fields, id
             else:
-                assert set(re.findall(r"\{(\w+)", str(template))) <= fields or "next" in fields, id
+                only_in_command = set(re.findall(r"\{(\w+)", str(template))) - fields
+                assert not only_in_command or only_in_command <= facts_always_given(id), id
                 assert not fault_of(filled(str(template))), id
 
 

@@ -37,7 +37,7 @@ def imported(node):
 def runs_script(node):
     if isinstance(node, ast.Attribute) and node.attr in ("run", "fetch"):
         return bool(re.search(r"(?i)machine(_of)?(\(.*\))?$", ast.unparse(node.value)))
-    return any(name.startswith(SHELL_MODULES) or name.endswith(".run_with_input") for name in imported(node))
+    return any(name.startswith(SHELL_MODULES) for name in imported(node))
 
 
 def asks_for_kind(node):
