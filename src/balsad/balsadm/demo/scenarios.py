@@ -37,7 +37,7 @@ def _lose_member(directory: DemoDirectory) -> str:
         for member in survivors:
             with client.only(member.clientURLs[0]) as survivor:
                 survivor.kv.get(SETTINGS_PREFIX)
-    return "balsadm recover member m3"
+    return "balsadm recover"
 
 
 def _lose_majority(directory: DemoDirectory) -> str:

@@ -20,6 +20,7 @@ TEXTS: Final[dict[str, str]] = {
     "Then try:\n"
     "\n"
     "  balsadm status                       health of the cluster\n"
+    "  balsadm doctor                       warns that the backups are local\n"
     "  balsadm k8s ls pods -A               Kubernetes objects in etcd\n"
     "  balsadm backup list                  what can be restored\n"
     "  balsadm demo break lost-member       cause a disaster, then repair it\n"

@@ -20,6 +20,7 @@ TEXTS: Final[dict[str, str]] = {
     "然后可以尝试：\n"
     "\n"
     "  balsadm status                       查看集群健康状态\n"
+    "  balsadm doctor                       会警告备份保存在本机\n"
     "  balsadm k8s ls pods -A               查看 etcd 中的 Kubernetes 对象\n"
     "  balsadm backup list                  查看可恢复的范围\n"
     "  balsadm demo break lost-member       制造故障，然后修复\n"
