@@ -23,7 +23,7 @@ from google.protobuf.message import Message
 from balsad.base.go import json as go_json
 from balsad.errors import Code
 from balsad.server.api.gateway.go_scan import Ends, GoJsonError, Span
-from balsad.server.api.gateway.jsonpb import NESTED_MAX, parse
+from balsad.server.api.gateway.jsonpb import INTS, NESTED_MAX, parse
 from balsad.server.api.web.responses import JSON, refuse
 from balsad.server.transport import HttpResponder
 
@@ -81,6 +81,7 @@ class GatewayV1:
 
 _ESCAPED: Final = re.compile(r"\\\\|\\u003c|\\u003e|\\u0026|\\u2028|\\u2029")
 _BASE64: Final = re.compile(r"(?:[A-Za-z0-9+/]*|[A-Za-z0-9_-]*)(={0,2})")
+_NUMBER: Final = re.compile(r"-?(?:0|[1-9][0-9]*)(?:\.[0-9]+)?(?:[eE][-+]?[0-9]+)?")
 
 
 def _unescape(match: re.Match[str]) -> str:
@@ -128,10 +129,12 @@ def _check_fields(value: dict[str, Any], kind: Any, depth: int = 0) -> None:
                 match = _BASE64.fullmatch(element)
                 if match is None or (match[1] and len(element) % 4) or len(element) % 4 == 1:
                     raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(element)}")
-            elif field.enum_type is not None and (
-                isinstance(element, bool) or (isinstance(element, float) and element % 1)
-            ):
-                raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(element)}")
+            elif field.enum_type is not None and isinstance(element, int | float):
+                if isinstance(element, bool) or element % 1 or not -(1 << 31) <= element < 1 << 31:
+                    raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(element)}")
+            elif field.cpp_type in INTS and isinstance(element, str) and not _NUMBER.fullmatch(element):
+                go_type = INTS[field.cpp_type][0]
+                raise ValueError(f"invalid value for {go_type} field {field.name}: {json.dumps(element)}")
 
 
 class GatewayV2:

@@ -33,7 +33,7 @@ from balsad.server.proto.fields import is_repeated
 
 NESTED_MAX: Final = 200
 """Maximum depth of nested messages: the next reader would refuse deeper ones."""
-_INTS: Final = {
+INTS: Final = {
     FieldDescriptor.CPPTYPE_INT32: ("int32", -(1 << 31), (1 << 31) - 1),
     FieldDescriptor.CPPTYPE_INT64: ("int64", -(1 << 63), (1 << 63) - 1),
     FieldDescriptor.CPPTYPE_UINT32: ("uint32", 0, (1 << 32) - 1),
@@ -79,8 +79,8 @@ def _is_null(text: bytes, span: Span) -> bool:
 
 def _scalar(raw: bytes, field: Any) -> Any:
     kind = field.cpp_type
-    if kind in _INTS:
-        return _integer(_unquoted(raw), *_INTS[kind])
+    if kind in INTS:
+        return _integer(_unquoted(raw), *INTS[kind])
     if kind == FieldDescriptor.CPPTYPE_BOOL:
         if raw == b"null":
             return False
