@@ -23,6 +23,8 @@ class LeaseCheck:
         """The keys that have another holder now."""
         self.run_out: set[bytes] = set()
         """The keys whose lease exists, but would have run out without renewal."""
+        self.returning: set[bytes] = set()
+        """The keys that are not left out, and go back to a holder that has lost them."""
         self._client = client
         self._live = live
         self._age_s = age_s
@@ -32,7 +34,7 @@ class LeaseCheck:
         """Yield the differences that may be undone. Those with leases wait, so that their TTLs are read together."""
         waiting: list[Difference] = []
         async for change in changes:
-            if change.old is None or not change.old.lease:
+            if not _lease_then(change) and _lease_now(change) is None:
                 yield change
                 continue
             waiting.append(change)
@@ -60,12 +62,13 @@ class LeaseCheck:
                 self.run_out.add(change.key)
             else:  # a key whose lease is gone cannot get it back, which `plan_rollback` reports
                 permitted.append(change)
+            if verdict is LeaseVerdict.OUTLASTS:
+                self.returning.add(change.key)
         return permitted
 
 
 def _lease_then(change: Difference) -> int:
-    assert change.old is not None
-    return change.old.lease
+    return _NO_LEASE if change.old is None else change.old.lease
 
 
 def _lease_now(change: Difference) -> int | None:

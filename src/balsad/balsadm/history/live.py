@@ -16,7 +16,7 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster.paging import get_page, is_too_large
 from balsad.balsadm.history.state import Deletion, Version, merge_deletions
 from balsad.client import Client, get_request, prefix_end
-from balsad.client.messages import KeyValue, RangeResponse
+from balsad.client.messages import KeyValue, RangeRequest, RangeResponse
 from balsad.errors import CompactedError, NoSpaceError, PermissionDeniedError, RequestError, TooManyOpsError
 
 PAGE_KEYS: Final = 10_000
@@ -89,19 +89,29 @@ class LiveState:
 
     async def _gets(self, wanted: Sequence[tuple[bytes, int]], *, keys_only: bool = False) -> list[RangeResponse]:
         """Keys, each at its revision: as many in one request as the server accepts."""
+        return await self._ranges([get_request(key, revision=at, keys_only=keys_only) for key, at in wanted])
+
+    async def keys_at_any(self, start: bytes, end: bytes, revisions: range) -> set[bytes]:
+        """The keys of a range that exist at any of these consecutive revisions. Each revision costs a read."""
+        requests = [
+            get_request(start, end, revision=at, keys_only=True, min_mod_revision=0 if at == revisions.start else at)
+            for at in revisions
+        ]
+        return {kv.key for response in await self._ranges(requests) for kv in response.kvs}
+
+    async def _ranges(self, wanted: Sequence[RangeRequest]) -> list[RangeResponse]:
         responses: list[RangeResponse] = []
         while len(responses) < len(wanted):
-            some = wanted[len(responses) : len(responses) + self._ops]
-            requests = [get_request(key, revision=revision, keys_only=keys_only) for key, revision in some]
+            requests = wanted[len(responses) : len(responses) + self._ops]
             try:
                 found = await self._client.kv.txn(success=requests, timeout=CALL_S)
             except NoSpaceError:  # Before 3.4.20 and 3.5.7, a full etcd refuses even a transaction that only reads.
                 responses += [await self._client.kv.do(request, timeout=CALL_S) for request in requests]
                 continue
             except RequestError as error:
-                if len(some) == 1 or not (isinstance(error, TooManyOpsError) or is_too_large(error)):
+                if len(requests) == 1 or not (isinstance(error, TooManyOpsError) or is_too_large(error)):
                     raise
-                self._ops = len(some) // 2
+                self._ops = len(requests) // 2
                 continue
             responses += [one.response_range for one in found.responses if one.response_range is not None]
         return responses

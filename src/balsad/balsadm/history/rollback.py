@@ -25,6 +25,8 @@ class Plan:
     deletes: list[KeyWrite] = field(default_factory=list)
     leased: list[bytes] = field(default_factory=list)
     """Keys that had a lease, which is gone: without it they would stay for ever."""
+    stripped: list[bytes] = field(default_factory=list)
+    """Keys that had a lease, and are written without one."""
 
     @property
     def missing(self) -> list[KeyWrite]:
@@ -57,6 +59,8 @@ async def plan_rollback(found: AsyncIterable[Difference], *, without_lease: bool
                 plan.leased.append(one.key)
                 continue
             lease = one.old.lease
+        elif one.old.lease:
+            plan.stripped.append(one.key)
         plan.puts.append(KeyWrite(one.key, guard, put_request(one.key, one.old.value, lease=lease)))
     return plan
 

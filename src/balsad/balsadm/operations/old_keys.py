@@ -3,7 +3,7 @@
 `rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`,
 and show the values that this object has:
 
-    plan    leases             no lock returns to an earlier holder          history/lease_check.py
+    plan    leases             no key is taken from its present holder       history/lease_check.py
             owners and claims  no object that Kubernetes would delete        history/object_plan.py
             volumes            a warning about claims that will be Lost      k8s_restore_checks.py
             quota              no writes that would raise NOSPACE            write_quota.py
@@ -16,8 +16,9 @@ If `write` fails, `outcome` and `undo` still describe what it has done. Its coro
 
 from __future__ import annotations
 
+import codecs
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterable, AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -28,7 +29,7 @@ from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, ba
 from balsad.balsadm.history.lease_check import LeaseCheck
 from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_since
 from balsad.balsadm.history.live import TXN_OPS
-from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
+from balsad.balsadm.history.object_layout import EVENTS, VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.object_writer import ObjectWriter
@@ -82,7 +83,7 @@ class PagedSelection(Selection):
 class WriteOptions:
     without_lease: bool = False
     restores_leases: bool = False
-    """Whether keys return to earlier holders, as long as their leases exist."""
+    """Whether keys are taken from their present holders, and return to earlier ones whose leases exist."""
     is_dry_run: bool = False
     txn_ops: int = TXN_OPS
 
@@ -98,6 +99,8 @@ class UndoRange:
     """The revision of the last write; None if that is unknown."""
     is_exact: bool
     """False if it may also undo what clients have written meanwhile."""
+    restores_leases: bool = False
+    """Whether it needs --restore-leases. Only an exact one gets that, since another could take a client's lock."""
 
     @property
     def text_id(self) -> str:
@@ -134,6 +137,7 @@ class OldKeys:
         """All writes, unless the selection is paged."""
         self._sizes: dict[bytes, int] = {}
         """The size of each write of a paged selection."""
+        self._stripped: list[bytes] = []
         self._revision_before = 0
 
     # ---- the plan
@@ -170,6 +174,18 @@ class OldKeys:
 
         self.warnings = await self._quota.require_room(self._put_sizes(), is_dry_run=self._options.is_dry_run)
         self.warnings += await checks.findings(self.objects, of_terminating=not selection.is_termination_explained)
+        self.warnings += self._lease_warnings()
+
+    def _lease_warnings(self) -> Iterator[Finding]:
+        if keys := self._possible_locks(self.leases.returning):
+            yield Finding(id="leases-return", remedy="", facts={"count": len(keys), "keys": name_keys(keys)})
+        if keys := self._possible_locks(self._stripped):
+            yield Finding(id="leases-stripped", remedy="", facts={"count": len(keys), "keys": name_keys(keys)})
+
+    def _possible_locks(self, keys: Iterable[bytes]) -> list[bytes]:
+        """Those of the keys that are written, except Kubernetes' events."""
+        objects = self.objects
+        return [key for key in keys if not objects.leaves_out(key) and objects.layout.directory(key) != EVENTS]
 
     async def _planned_pages(self) -> AsyncIterator[Sequence[KeyWrite]]:
         if not isinstance(self._selection, PagedSelection):
@@ -191,6 +207,7 @@ class OldKeys:
         self.changed += [step.key for step in plan.changed]
         self.deleted += [step.key for step in plan.deletes]
         self.expired += plan.leased
+        self._stripped += plan.stripped
         return plan.steps
 
     def _put_sizes(self) -> list[int]:
@@ -303,12 +320,22 @@ class OldKeys:
         keys = [*outcome.written, *(outcome.unconfirmed - outcome.written)]
         name, is_prefix = common_start(keys), len(keys) > 1
         if is_prefix:
-            name = max(name[: name.rfind(b"/") + 1], self._selection.prefix, key=len)
+            name = max(_whole_characters(name), self._selection.prefix, key=len)
         if outcome.unconfirmed:
             return UndoRange(name=name, is_prefix=is_prefix, before=self._revision_before, until=None, is_exact=False)
         first, last = min(outcome.revisions), max(outcome.revisions)
         is_exact = not is_prefix or len(set(outcome.revisions)) == last - first + 1
-        return UndoRange(name=name, is_prefix=is_prefix, before=first - 1, until=last, is_exact=is_exact)
+        if is_prefix and is_exact:  # its revisions limit it, so it can have the more readable name
+            name = max(name[: name.rfind(b"/") + 1], self._selection.prefix, key=len)
+        has_new_holders = self._options.restores_leases or not self.leases.returning.isdisjoint(keys)
+        return UndoRange(
+            name=name,
+            is_prefix=is_prefix,
+            before=first - 1,
+            until=last,
+            is_exact=is_exact,
+            restores_leases=is_exact and has_new_holders,
+        )
 
 
 def stranded_findings(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> Iterator[Finding]:
@@ -319,6 +346,11 @@ def stranded_findings(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> 
             yield Finding(id="volume-unclaimed", about=name, remedy="", facts={"claim": claim})
         else:
             yield Finding(id="object-left-out", about=shown_key(key), remedy="", facts={"lacks": shown_key(lacking)})
+
+
+def _whole_characters(prefix: bytes) -> bytes:
+    """The prefix without a last UTF-8 character that is cut off."""
+    return prefix[: codecs.utf_8_decode(prefix, "surrogateescape", False)[1]]
 
 
 def _age_s(state: State) -> float:

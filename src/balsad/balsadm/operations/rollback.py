@@ -4,19 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from enum import Enum, auto
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history import Difference, LiveState, State, differences
-from balsad.balsadm.history.deletion_log import DeletionLog
+from balsad.balsadm.history.deletion_log import deleted_since
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.history.state import shown_key
 from balsad.balsadm.operations.old_keys import Selection
 from balsad.client import Client
-from balsad.errors import PermissionDeniedError
 
 
 class Undone(Enum):
@@ -95,11 +93,9 @@ class Rollback(Selection):
             else:
                 yield change
 
-        # An absent key may have been created and deleted again. Only a user who may read all keys can see that.
-        log = DeletionLog(self._client, (change.key for change in absent), until.revision)
-        with suppress(PermissionDeniedError):
-            await log.catch_up()
-        self.written_since = sorted([*self.written_since, *log.deleted])
+        # An absent key may have been created and deleted again.
+        deleted = await deleted_since(self._client, {change.key for change in absent}, until.revision)
+        self.written_since = sorted([*self.written_since, *deleted])
         for change in absent:
-            if change.key not in log.deleted:
+            if change.key not in deleted:
                 yield change

@@ -7,11 +7,12 @@ from itertools import count
 
 import pytest
 
-from balsad.balsadm.history import key_writer, object_writer
+from balsad.balsadm.history import deletion_log, key_writer, object_writer
 from balsad.balsadm.history.object_writer import ObjectWriter
 from balsad.balsadm.invocation.context import Context
 from balsad.client.kv import KV
 from balsad.client.loops import sleep
+from balsad.client.messages import Permission
 from balsad.errors import NoSpaceError, TimeoutDueToLeaderFailError
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -302,7 +303,7 @@ def test_a_changed_event_does_not_make_the_undo_of_a_namespace_partial(site):
 
 
 @pytest.mark.parametrize("command", ["rollback /app/ --to {revision}", "restore {copy} --prefix /app/"])
-def test_no_lock_is_handed_back_unless_that_is_asked_for(site, command):
+def test_keys_with_leases_follow_their_table_unless_all_are_asked_for(site, command):
     def hold(key, value, ttl_s=None, lease=None):
         lease = lease or site.member.call(lambda client: client.lease.grant(ttl_s)).ID
         site.member.call(lambda client: client.kv.put(key, value, lease=lease))
@@ -320,13 +321,63 @@ def test_no_lock_is_handed_back_unless_that_is_asked_for(site, command):
     output = site.run(command)
 
     assert (output["code"], output["result"]["leased"]) == (0, 2)
-    assert [finding["id"] for finding in output["findings"]] == ["leases-held", "leases-run-out"]
+    assert [finding["id"] for finding in output["findings"]] == ["leases-held", "leases-run-out", "leases-return"]
     assert site.values() == {"/app/same": "old", "/app/moved": "new", "/app/cache": "old"}
     assert site.run(f"{command} --restore-leases")["code"] == 0
     assert {kv.key.decode(): kv.lease for kv in site.read().kvs} == leases
 
 
+def put_leased(site, key):
+    lease = site.member.call(lambda client: client.lease.grant(300)).ID
+    return site.member.call(lambda client: client.kv.put(key, "held", lease=lease)).header.revision
+
+
+@pytest.mark.parametrize(("flag", "warning"), [("", "leases-return"), ("--without-lease", "leases-stripped")])
+def test_a_present_holder_keeps_its_keys_and_a_returning_lock_is_announced_and_undone(site, flag, warning):
+    site.member.put("/app/owner", "none")
+    revision = put_leased(site, "/app/lock/a")
+    site.delete("/app/lock/a")
+    for key in ("/app/lock/b", "/app/owner"):
+        put_leased(site, key)
+    before = site.values()
+
+    output = site.run(f"rollback /app/ --to {revision} {flag}")
+
+    assert (output["code"], output["result"]["leased"], site.values()) == (0, 2, before | {"/app/lock/a": "held"})
+    assert [finding["id"] for finding in output["findings"]] == ["leases-held", warning]
+    assert (site.run(output["result"]["undo"])["code"], site.values()) == (0, before)
+    assert site.run(f"rollback /app/ --to {revision} --restore-leases")["code"] == 0
+    assert site.values() == site.values(revision)
+
+
 # ---- the advice of `history`, and the undo
+
+
+def test_a_user_of_one_prefix_gets_no_key_back_that_was_deleted_again(site, monkeypatch):
+    async def limit_user(client):
+        for name in ("root", "app"):
+            await client.auth.user_add(name, "secret")
+            await client.auth.role_add(name)
+            await client.auth.user_grant_role(name, name)
+        await client.auth.role_grant_permission("app", Permission.READWRITE, "/app/", prefix=True)
+        await client.auth.enable()
+
+    site.member.put("/app/config", "old")
+    revision = site.member.put("/app/job", "old")
+    site.member.call(lambda client: client.kv.delete("/app/", prefix=True))
+    site.member.put("/other", "1")
+    site.member.put("/app/job", "again")
+    site.delete("/app/job")
+    site.member.call(limit_user)
+    command = f"rollback /app/ --to {revision} --until {revision + 1} --deleted-only --user app:secret"
+
+    with monkeypatch.context() as patch:
+        patch.setattr(deletion_log, "PROBED_KEYS_MAX", 1)
+        refused = site.run(command)
+    result = site.run(command)["result"]
+
+    assert (refused["code"], refused["findings"][-1]["id"]) == (3, "until-needs-all-keys")
+    assert (result["written"], result["written_since"]) == (1, ["/app/job"])
 
 
 def test_the_advice_for_a_deletion_and_its_undo_change_no_other_key(site):
@@ -369,6 +420,21 @@ def on_second_transaction(monkeypatch, action):
         return await txn(kv, *arguments, **options)
 
     monkeypatch.setattr(KV, "txn", intercept)
+
+
+def test_the_undo_spares_concurrent_writes_outside_the_common_prefix_of_its_keys(site, monkeypatch):
+    async def write_first(send):
+        site.member.put("/app/order", "client")
+        return await send()
+
+    revision = [site.member.put(f"/app/config-{name}", "old") for name in "äöü"][-1]
+    site.member.call(lambda client: client.kv.delete("/app/", prefix=True))
+    on_second_transaction(monkeypatch, write_first)
+
+    undo = site.run(f"rollback /app/ --to {revision} --max-txn-ops 2")["result"]["undo"]
+
+    assert " /app/config- --prefix " in undo
+    assert (site.run(undo)["code"], site.values()) == (0, {"/app/order": "client"})
 
 
 def overwrite_six_keys(site):

@@ -1,4 +1,4 @@
-"""A restore of the whole cluster hands no lock back."""
+"""Keys with leases in a restore of the whole cluster."""
 
 import os
 import time
@@ -42,6 +42,7 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         keys, plan = restored()
         assert keys == {key: leases[key] for key in ("/same/lock", "/cache/entry")}
         assert "another holder now: /moved/lock" in plan and "without renewal: /gone/lock" in plan
+        assert "earlier holder: /cache/entry." in plan
 
         with monkeypatch.context() as patch:
             patch.setattr(Context, "confirm", lambda *arguments: (confirm(*arguments), hold("/same/lock", 600)))

@@ -50,7 +50,7 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
         _show(context, merge, keys, source.name)
         if (data_dir := data_dir_of(source.path)) and (v2_keys := sorted(read_v2(data_dir).key_set().entries)):
             output.show(Report(cost=[Note("merge.list-v2", {"keys": describe_keys(v2_keys)})]))
-        settles = not prefix and not merge.comparison.theirs.is_contained
+        settles = not prefix and not keys.leases.held and not merge.comparison.theirs.is_contained
         steps = [context.text("merge.step-put", count=keys.count)] if keys.count else []
         if settles:
             steps.append(context.text("merge.step-settle", name=source.name))
@@ -74,7 +74,7 @@ def _write(context: Context, keys: OldKeys, name: str) -> None:
 
 def _show(context: Context, merge: Merge, keys: OldKeys, name: str) -> None:
     output, copy, source = context.output, merge.comparison.theirs, source_of_restore(context)
-    plan = merge.plan.without({*keys.objects.stranded, *keys.objects.claim_owners})
+    plan = merge.plan.without({*keys.objects.stranded, *keys.objects.claim_owners, *keys.leases.held})
     output.say_detail("merge.common", name=name, revision=merge.comparison.common)
     show_with_commands(context, merge_report(merge.layout, plan, source))
     show_checks(context, keys, source)

@@ -181,6 +181,8 @@ def undo_step(undo: UndoRange, *, can_wait: bool = False) -> NextStep:
     flags += ["--to", str(undo.before)]
     if undo.until is not None:
         flags += ["--until", str(undo.until)]
+    if undo.restores_leases:
+        flags.append("--restore-leases")
     return NextStep(Note(undo.text_id, {}), _rollback(undo.name, *flags), can_wait)
 
 

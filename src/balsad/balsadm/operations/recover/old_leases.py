@@ -62,10 +62,13 @@ class OldLeases:
             present = {}
 
         left_out: dict[LeaseVerdict, list[bytes]] = {verdict: [] for verdict in _REASONS}
+        returning = []
         for key, (_, lease) in sorted(keys.items()):
             verdict = judge_lease(lease, present.get(key), ttl_s=ttls.get(lease), age_s=self._age_s)
             if verdict.is_left_out:
                 left_out[verdict].append(key)
+            elif verdict is LeaseVerdict.OUTLASTS:
+                returning.append(key)
             elif judge_lease(lease, None, ttl_s=ttls.get(lease), age_s=self._age_s).is_left_out:
                 self._renewed[key] = lease
 
@@ -74,6 +77,9 @@ class OldLeases:
             with reading(db):
                 _remove(db, [key.row for key in removed], ended, last_row)
             self._report(left_out)
+        if returning:
+            facts = {"count": len(returning), "keys": name_keys(returning)}
+            self._output.add_cost(Note("finding.leases-return", facts))
 
     def require_same_holders(self) -> None:
         """Refuse if a lock that the plan keeps has changed hands since, for example during the confirmation prompt."""

@@ -183,7 +183,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.do.delete-one": "Delete this key",
     "ui.do.both": "Write {puts} and delete {deletes} keys",
     "ui.rollback.cut-off": "{count} of {all} keys were written before a failure ended the rollback.",
-    "ui.rollback.flag": "To restore them anyway, use `balsadm rollback {flag}`.",
+    "ui.rollback.flag": "To include them anyway, use `balsadm rollback {flag}`.",
     "ui.rollback.shared": "Undo also covers what clients wrote to this prefix meanwhile. Its plan lists the keys.",
     "ui.rollback.refused": "Rollback refused",
     "ui.done": "Done",

@@ -183,7 +183,7 @@ TEXTS: Final[dict[str, str]] = {
     "ui.do.delete-one": "删除该键",
     "ui.do.both": "写入 {puts} 个键，删除 {deletes} 个键",
     "ui.rollback.cut-off": "回滚因失败而中止，此前已写入 {all} 个键中的 {count} 个。",
-    "ui.rollback.flag": "如仍要恢复它们，请使用 `balsadm rollback {flag}`。",
+    "ui.rollback.flag": "如仍要包含它们，请使用 `balsadm rollback {flag}`。",
     "ui.rollback.shared": "撤销还会涉及客户端在此期间对该前缀的写入。其计划会列出这些键。",
     "ui.rollback.refused": "已拒绝回滚",
     "ui.done": "已完成",
