@@ -1,0 +1,36 @@
+"""The files that an interrupted rebuild has left beside its journal can still be used."""
+
+import gzip
+import json
+
+from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.hosts.db_patch import stage_patched
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.operations.recover.db_metadata import revision_of
+from balsad.balsadm.survey.member_files.local_positions import DbState
+from tests.kit.samples import FORMAT_SAMPLES
+
+SAMPLES = FORMAT_SAMPLES / "patch"
+DB_ID = "32768-f6713227"
+
+
+def test_the_state_of_the_survivors_db_loads():
+    state = of_plain(DbState, json.loads((SAMPLES / "db-state.json").read_text())["db"])
+
+    assert [member.name for member in state.stored.members] == ["m1", "m2"]
+    assert (state.state.lease_ids, state.stored.removed) == (frozenset(), frozenset())
+
+
+def test_a_patch_is_applied_only_to_a_copy_of_the_file_that_it_was_made_for(tmp_path):
+    db, content = tmp_path / "member/snap/db", gzip.decompress((SAMPLES / "db.gz").read_bytes())
+    db.parent.mkdir(parents=True)
+    host, patch = MemberHost(name="m1", data_dir=str(tmp_path)), str(SAMPLES / "new.patch")
+
+    db.write_bytes(content[:100] + b"changed" + content[107:])
+    assert not stage_patched(host, "stamp", patch, DB_ID)
+    assert not list(tmp_path.glob("repair.stamp/*"))
+
+    db.write_bytes(content)
+    assert stage_patched(host, "stamp", patch, DB_ID)
+    assert revision_of(str(tmp_path / f"repair.stamp/db.{DB_ID}")) > 1_000_000_000
+    assert db.read_bytes() == content
