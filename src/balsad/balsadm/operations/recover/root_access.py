@@ -18,6 +18,7 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import login_of, page_tls
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.survey.member_files.positions import read_positions
@@ -65,7 +66,7 @@ def require_serving_without_login(cluster: ClusterClient, plan: ClusterPlan) -> 
     for host in plan.joining_hosts:
 
         def check(host: MemberHost = host) -> bool | None:
-            return any(_is_healthy(cluster, url) for url in _own_urls(host)) or None
+            return any(_is_healthy(cluster, url) for url in _own_urls(host, plan)) or None
 
         cluster.until("catch-up", check, member=host.name)
     for position in read_positions(plan.joining_hosts):
@@ -73,9 +74,11 @@ def require_serving_without_login(cluster: ClusterClient, plan: ClusterPlan) -> 
             raise Problem("goal-other-data", member=position.name)
 
 
-def _own_urls(host: MemberHost) -> list[str]:
+def _own_urls(host: MemberHost, plan: ClusterPlan) -> list[str]:
     """A loopback address of another host would lead to this machine's member."""
-    return [url for url in host.client_urls if not host.ssh or not is_loopback(hostname_of(url))]
+    listed = [url for member in plan.old_members if member.name == host.name for url in member.client_urls]
+    urls = HostWork(host, plan.stamp).serves_at() or host.client_urls or listed
+    return [url for url in urls if not host.ssh or not is_loopback(hostname_of(url))]
 
 
 def _is_healthy(cluster: ClusterClient, url: str) -> bool:
