@@ -73,6 +73,8 @@ def lost_majority(cluster, judge):
     judge.create(third, CONFIG_MAPS, "before-the-loss")
     cluster.empty(first, second)
     cluster.await_member(first)
+    # Its API server writes to it, and the diagnosis must not change between two hosts.
+    wait_until(lambda: cluster.etcdctl(first, "get", "/registry/", "--prefix", "--keys-only"), timeout_s=SLOW_S)
 
     with cut_off(first):
         assert "control-plane-empty" in ids(cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(1,)))
