@@ -69,7 +69,6 @@ def _restore(context: Context) -> None:
     chosen = [flag for flag in _DESTINATIONS if context.flags.flags[flag].changed]
     if context.flags.on("merge"):
         context.reject_flags("to-dir", "to-file", "print", "delete-new", "without-lease", because="--merge")
-        context.reject_flags("restore-leases", because="--merge")
         refuse_empty(context, "prefix")
         chosen = ["merge"]
     if len(chosen) > 1:
