@@ -9,6 +9,7 @@ from typing import Final
 
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import SERVER_NAME
+from balsad.balsadm.hosts.survey_cache import run_once
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -21,7 +22,7 @@ _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=",
 
 def release_of_program(machine: Machine, path: str) -> Release | None:
     """What a program reports for --version; None if it does not run, or is neither etcd nor balsad."""
-    printed = machine.run(_SCRIPT.call("print_version", path))
+    printed = run_once(machine, _SCRIPT.call("print_version", path))
     version = re.search(r"(?m)^etcd Version: (\d+\.\d+\.\d+\S*)", printed)
     own = re.search(r"\(balsad (\S+)\)", printed)
     return None if version is None else Release(version=version[1], balsad=own[1] if own else "")
@@ -34,7 +35,7 @@ def release_of_service(machine: Machine, path: str) -> Release | None:
     """
     if not SERVER_NAME.fullmatch(os.path.basename(path)):
         return None
-    head = machine.run(_SCRIPT.call("print_head", path))
+    head = run_once(machine, _SCRIPT.call("print_head", path))
     return release_of_program(machine, path) if is_program_file(path, head) else None
 
 

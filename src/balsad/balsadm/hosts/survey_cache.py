@@ -12,6 +12,7 @@ from typing import Final
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import HostSurvey
 from balsad.balsadm.hosts.transport.interface import reusing_shells
+from balsad.balsadm.hosts.transport.machine import Machine
 
 
 @dataclass(slots=True)
@@ -19,6 +20,8 @@ class HostSurveys:
     """The surveys that were taken, by ssh destination, name of the service, and whether containers were listed."""
 
     taken: dict[tuple[str, str, bool], HostSurvey] = field(default_factory=dict)
+    outputs: dict[tuple[str, str], str] = field(default_factory=dict)
+    """By ssh destination and script: see `run_once`."""
     _locks: dict[str, threading.Lock] = field(default_factory=dict)
 
     def get(self, host: MemberHost, with_containers: bool, take: Callable[[], HostSurvey]) -> HostSurvey:
@@ -46,6 +49,14 @@ _shared: Final[ContextVar[HostSurveys | None]] = ContextVar("surveys", default=N
 def current_surveys() -> HostSurveys:
     """Return those of the enclosing `surveying_once`; outside one, an empty set."""
     return _shared.get() or HostSurveys()
+
+
+def run_once(machine: Machine, script: str) -> str:
+    """`machine.run` for a script that several checks of one plan need, and whose output only a change would alter."""
+    outputs, key = current_surveys().outputs, (machine.ssh, script)
+    if key not in outputs:
+        outputs[key] = machine.run(script)
+    return outputs[key]
 
 
 @contextmanager

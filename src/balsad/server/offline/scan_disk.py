@@ -45,6 +45,29 @@ class FileSlices:
         """The file belongs to the caller."""
 
 
+class _SourceSlices(FileSlices):
+    """The Mapping of a `CopyOnWriteDisk`. A start reads the head of every row, mostly from the source."""
+
+    __slots__ = ("_changed_regions", "_fd", "_region")
+
+    def __init__(self, read: Callable[[int, int], bytes], length: int, fd: int, changed_regions: set[int]) -> None:
+        super().__init__(read, length)
+        self._fd = fd
+        self._changed_regions = changed_regions
+        self._region = -1
+        """That of the last read, which `read` has counted."""
+
+    def __getitem__(self, index: slice, /) -> bytes:
+        start, stop, step = index.indices(self._length)
+        if stop <= start:
+            return b""
+        region = start >> _REGION_BITS
+        if region == self._region == stop >> _REGION_BITS and step == 1 and region not in self._changed_regions:
+            return os.pread(self._fd, stop - start, start)
+        self._region = region
+        return self._read(stop - start, start)[::step]
+
+
 class ReadCounter:
     """Reports each region of a file when it is first read, so that one pass adds up to the size of the file."""
 
@@ -97,6 +120,8 @@ class CopyOnWriteDisk(ScratchDisk):
             raise
         self._written = bytearray(os.fstat(self._source_fd).st_size // SECTOR_BYTES)
         """1 for each sector of the source that has been replaced."""
+        self._changed_regions = set[int]()
+        """Those that were written, or that reach beyond the source."""
         self._open_fds = {self._changes_fd}
         os.ftruncate(self._changes_fd, len(self._written) * SECTOR_BYTES)
 
@@ -128,12 +153,17 @@ class CopyOnWriteDisk(ScratchDisk):
         if fd in self._open_fds:
             assert not offset % SECTOR_BYTES, "a db is written in pages"
             sectors = range(offset // SECTOR_BYTES, min((offset + count) // SECTOR_BYTES, len(self._written)))
+            self._changed_regions.update(range(offset >> _REGION_BITS, ((offset + count) >> _REGION_BITS) + 1))
             if sectors:
                 self._written[sectors.start : sectors.stop] = b"\1" * len(sectors)
         return count
 
     def map(self, fd: int, length: int) -> Mapping:
-        return FileSlices(self.read_changed, length) if fd in self._open_fds else super().map(fd, length)
+        if fd not in self._open_fds:
+            return super().map(fd, length)
+        source_end = len(self._written) * SECTOR_BYTES
+        self._changed_regions.update(range(source_end >> _REGION_BITS, (length >> _REGION_BITS) + 1))
+        return _SourceSlices(self.read_changed, length, self._source_fd, self._changed_regions)
 
     def replace_head(self, data: bytes) -> None:
         self.pwrite(self._changes_fd, data, 0)
