@@ -238,7 +238,7 @@ def test_more_than_twelve_rows_are_sorted_too() -> None:
 def test_a_page_in_key_order_reads_only_its_own_values(order: str, options: dict[str, Any]) -> None:
     store = new_store()
     write(store, *[(b"%03d" % number, bytes(100)) for number in range(100)])
-    store.read_bytes_left = 400
+    store.read_bytes_left, store.scan_keys_left = 400, 100
 
     page = ask(store, rpc.RangeRequest(key=b"0", range_end=b"1", limit=2, sort_order=order, **options))
 
