@@ -29,9 +29,10 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.member_files.positions import read_positions, stored_members
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_evidence import (
@@ -183,6 +184,9 @@ def next_leads(
     """Return the unvisited leads of the first kind that has any. `gone` has the names, IDs and hosts to leave out."""
     members = known_members(evidence)
     urls = [url for url in evidence.endpoints_without(members) if hostname_of(url) not in gone]
+    if members and any(ssh_to(hostname_of(url)) for url in evidence.endpoints if not url.startswith("unix")):
+        # A loopback lead would be looked for on that other host, which is a lead itself or has been declared gone.
+        urls = [url for url in urls if not is_loopback(hostname_of(url))]
     found_names = {member.name for member in members} | {data.host.name for data in evidence.data if data.is_exact}
     kinds = [
         members,

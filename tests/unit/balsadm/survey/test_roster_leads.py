@@ -1,0 +1,22 @@
+"""Where the search for the members looks next."""
+
+from balsad.balsadm.cluster.member_records import KnownMember, Membership
+from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence
+from balsad.balsadm.survey.member_search.roster_search import next_leads
+
+
+def test_a_loopback_endpoint_does_not_lead_to_a_host_that_is_gone(monkeypatch):
+    monkeypatch.setattr("balsad.balsadm.hosts.transport.ssh.is_local_address", lambda address: address != "n2")
+    own, gone = (
+        KnownMember(name=name, peer_urls=(f"http://{name}:2380",), client_urls=(f"http://{name}:2379",))
+        for name in ("n1", "n2")
+    )
+    evidence = RosterEvidence(
+        given_endpoints=("http://n1:2379", "http://127.0.0.1:2379", "http://n2:2379"),
+        host_names=(),
+        id_in_cluster_file="",
+        saved_record=Membership(members=(own, gone)),
+    )
+
+    assert next_leads(evidence, configured=(), visited=(), gone=("n2",)) == [own]
+    assert next_leads(evidence, configured=(), visited=(own,), gone=("n2",)) == []
