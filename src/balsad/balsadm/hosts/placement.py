@@ -72,11 +72,6 @@ def lacks_log(files: str) -> bool:
     return files.startswith("*.wal")
 
 
-def log_part(files: str) -> str:
-    """The part of a `fingerprint` that describes the log: the name, checksum and size of its last segment."""
-    return " ".join(files.split()[:3])
-
-
 def place(host: MemberHost, archive: str, stamp: str, expected: str | None = None) -> None:
     """Fails with CHANGED, and moves nothing, unless the old data has the `expected` fingerprint."""
     command = _script(host, stamp, expected).call("receive_data", os.path.getsize(archive))

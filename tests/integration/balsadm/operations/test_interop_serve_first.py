@@ -2,18 +2,22 @@
 
 import hashlib
 import itertools
+import os
 import shutil
 import signal
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
+from balsad.balsadm.base.journal import unfinished
+from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover import later_members
+from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.client.sync import Client
 from balsad.server.env.real import UnsyncedDisk
@@ -24,6 +28,7 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.clients.recover_load import Load, keys_of
 from tests.kit.hosts.recover_hosts import operated
 from tests.kit.hosts.ssh_hosts import HOST, ssh_hosts
+from tests.kit.processes.servers import HeldPort
 from tests.kit.processes.variants import soak
 from tests.kit.programs.killed_repair import MOMENTS
 from tests.kit.waiting import TIMEOUT_S, wait_until
@@ -48,6 +53,11 @@ def lose(*hosts):
         host.kill()
     for host in hosts:
         shutil.rmtree(host.data_dir / "member")
+
+
+def interrupted_rebuild():
+    (journal,) = unfinished(state_dir(os.environ, "repairs"))
+    return NewCluster(None, journal)
 
 
 def run(*command, code=0):
@@ -121,6 +131,7 @@ def test_further_failures_while_the_members_join_lose_no_write(tmp_path, monkeyp
 
         problem = failed["findings"][-1]
         assert (problem["id"], problem["facts"]) == ("members-not-joined", {"members": "m2", "serving": "m1, m3"})
+        assert f"recover member m2 --peer-url {cluster[1].peer_url}" in str(interrupted_rebuild().way_forward()[0])
         cluster.put("load/between", "kept", cluster[2])
         monkeypatch.setattr(TIMING, "wait_s", 120)
         cluster[1].flags = flags
@@ -139,6 +150,25 @@ def test_further_failures_while_the_members_join_lose_no_write(tmp_path, monkeyp
         assert keys_of(cluster) == {b"load/before", b"load/between"}
         assert len(cluster.hashes()) == 1
         assert result["cluster_id"] in cluster.config.read_text()
+
+
+def test_a_member_whose_peer_port_is_closed_is_named_with_that_cause(tmp_path, monkeypatch):
+    monkeypatch.setattr(TIMING, "quiet_s", 0.3)
+    monkeypatch.setattr(later_members, "CRASH_S", 0)
+    with operated(tmp_path, "3.6", monkeypatch, size=2) as cluster, ExitStack() as ports:
+        other_port = HeldPort()
+        ports.callback(other_port.release)
+        wait_until_members_are_stored(cluster)
+        lose(cluster[1])
+        cluster[0].stop()
+        cluster[1].flags = [f"--listen-peer-urls=http://127.0.0.1:{other_port.number}"]
+        cluster[1].write_script(cluster.initial)
+
+        done = balsadm("recover", "quorum", "--yes")
+
+        assert done.code == 4
+        assert f"cannot connect to {cluster[1].peer_url}" in done.error
+        cluster.put("key", "served", cluster[0])
 
 
 def test_users_and_v2_keys_are_kept_and_an_old_token_is_rejected_at_once(tmp_path, monkeypatch):

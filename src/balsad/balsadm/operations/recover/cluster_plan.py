@@ -108,6 +108,8 @@ class ClusterPlan:
     """The cluster ID that the running members report."""
     added_ids: Mapping[str, int] = field(default_factory=dict)
     """By name: the ID with which JOIN has last added a member."""
+    joined: tuple[str, ...] = ()
+    """The names of those that it has promoted."""
     was_corrupt: bool = False
     """Whether the source had the alarm CORRUPT."""
 

@@ -19,7 +19,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from balsad.balsadm.base.journal import new_stamp
-from balsad.balsadm.base.liveness import Liveness
+from balsad.balsadm.base.liveness import CRASH_S, Liveness
+from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.data_origin import RECORD_NAME
@@ -29,6 +30,7 @@ from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.process_watch import ProcessWatch
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data
@@ -36,9 +38,19 @@ from balsad.balsadm.operations.engine.steps import Operation, StepState, facts_o
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.member_exchange import add_member, find_at, promote_learner, remove_member
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
+from balsad.balsadm.operations.recover.partitions import can_test_connections
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.client.messages import Member
+
+
+def commands_to_add(rebuild: Operation[ClusterPlan]) -> list[Advice]:
+    """For an abandoned rebuild: one command that adds the members which have not joined; none if all have."""
+    plan = rebuild.plan
+    missing = [host for host in plan.later_hosts if host.name not in plan.joined]
+    commands = [RecoverMember(host.name, host.peer_urls[0]).line for host in missing]
+    return [chain(*commands)] if len(commands) > 1 else list(commands)
 
 
 class LaterMembers:
@@ -54,6 +66,7 @@ class LaterMembers:
             runtime.refuse_overtaken()
             try:
                 self._join(host)
+                self._record(replace(rebuild.plan, joined=tuple(dict.fromkeys([*rebuild.plan.joined, host.name]))))
             except LockedError:
                 raise
             except Problem as problem:
@@ -62,7 +75,7 @@ class LaterMembers:
                 reason = runtime.output.text.reason(problem.id, problem.facts)
                 runtime.output.add_note("rebuild.join-failed", member=host.name, reason=reason)
                 with suppress(Problem):  # its host may be the cause
-                    if runtime.report_member is not None:
+                    if runtime.report_member is not None and not isinstance(problem, _PeerPortClosed):
                         runtime.report_member(host)
                 self._withdraw(host)
                 failed.append(host.name)
@@ -73,6 +86,7 @@ class LaterMembers:
 
     def _join(self, host: MemberHost) -> None:
         listed, supervisor = self._find(host), supervisor_of(host)
+        (first,) = self._rebuild.plan.founding_hosts
         if listed is not None and not listed.isLearner:
             return  # COMPARE waits for it
         self._rebuild.runtime.claim.restarting(host.name, outage=True)
@@ -83,7 +97,7 @@ class LaterMembers:
                 member_id = self._add_with_empty_data(host, listed)
             if not supervisor.pid():
                 supervisor.start()
-            await_data(self._cluster, host, member_id, _StartWatch(host).require_alive)
+            await_data(self._cluster, host, member_id, _StartWatch(host, first).require_alive)
         promote_learner(self._cluster, member_id, host.name)
 
     def _add_with_empty_data(self, host: MemberHost, learner: Member | None) -> int:
@@ -92,8 +106,7 @@ class LaterMembers:
             remove_member(cluster, learner.ID)
         self._retire_own_learner(host)
         member_id = add_member(cluster, host.peer_urls, is_learner=True)
-        added_ids = {**plan.added_ids, host.name: member_id}
-        rebuild.journal.write(RebuildStep.JOIN, StepState.BEGUN, **facts_of(replace(plan, added_ids=added_ids)))
+        self._record(replace(plan, added_ids={**plan.added_ids, host.name: member_id}))
 
         leader, archive = cluster.leader(), rebuild.journal.path(archive_name(host.name))
         assert leader.status is not None
@@ -126,24 +139,45 @@ class LaterMembers:
         with suppress(Problem):  # its failure has been reported, and the next attempt repeats this
             self._retire_own_learner(host)
 
+    def _record(self, plan: ClusterPlan) -> None:
+        self._rebuild.journal.write(RebuildStep.JOIN, StepState.BEGUN, **facts_of(plan))
+
     def _find(self, host: MemberHost) -> Member | None:
         return self._cluster.until("members", lambda: [find_at(self._cluster, host.peer_urls)])[0]
 
 
-class _StartWatch:
-    """Ends the wait for a member whose process has ended. Its supervisor would only start it on the same fault."""
+class _PeerPortClosed(Problem):
+    """The member runs and waits, so its log has no error."""
 
-    def __init__(self, host: MemberHost) -> None:
-        self._name = host.name
+
+class _StartWatch:
+    """Ends the wait for a member that keeps exiting, or to which the first member cannot connect."""
+
+    def __init__(self, host: MemberHost, first: MemberHost) -> None:
+        self._host, self._first = host, first
+        self._is_port_tested = False
         self._watch = ProcessWatch(host)
-        self._polled_at = time.monotonic()
+        self._began = self._polled_at = time.monotonic()
         self._failures = 0
 
     def require_alive(self) -> None:
         if time.monotonic() - self._polled_at < TIMING.quiet_s:
             return
         self._polled_at = time.monotonic()
-        has_failed = self._watch.poll_or_unknown() in (Liveness.EXITED, Liveness.CRASH_LOOP)
-        self._failures = self._failures + 1 if has_failed else 0
+        liveness = self._watch.poll_or_unknown()
+        self._failures = self._failures + 1 if liveness in (Liveness.EXITED, Liveness.CRASH_LOOP) else 0
         if self._failures > 1:  # a container is briefly shown as exited before its start
-            raise Problem("member-exits", member=self._name)
+            raise Problem("member-exits", member=self._host.name)
+        if liveness is Liveness.RUNNING and not self._is_port_tested and self._polled_at - self._began > CRASH_S:
+            self._is_port_tested = True
+            self._require_open_port()
+
+    def _require_open_port(self) -> None:
+        """A member opens its peer port before it reads any data. A slow start gets two more attempts."""
+        host, first = self._host, self._first
+        for _ in range(3):
+            if any(map(machine_of(first).can_connect, host.peer_urls)):
+                return
+            time.sleep(TIMING.quiet_s)
+        if can_test_connections(first) and all(url.startswith("http") for url in host.peer_urls):
+            raise _PeerPortClosed("peer-port-dropped", member=host.name, other=first.name, url=host.peer_urls[0])

@@ -47,7 +47,7 @@ from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
 from balsad.balsadm.operations.recover.kept_source import KeptSource
-from balsad.balsadm.operations.recover.later_members import LaterMembers
+from balsad.balsadm.operations.recover.later_members import LaterMembers, commands_to_add
 from balsad.balsadm.operations.recover.new_data import NEW_DB, NEW_PATCH
 from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
 from balsad.balsadm.operations.recover.rebuild_outcome import describe_outcome, serving_alone
@@ -130,7 +130,7 @@ class NewCluster(Operation[ClusterPlan]):
 
     def way_forward(self) -> list[Advice]:
         if self.plan.later_hosts and RebuildStep.PLACE in self.journal.done:  # the new cluster may have writes
-            return [RECOVER]
+            return [*commands_to_add(self), RECOVER]
         return [command_to_start_over(self)]
 
     def steps(self) -> list[Step]:

@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import Hashable, Sequence
+from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import Final
@@ -56,7 +56,7 @@ __all__ = [
 ]
 
 _OVERLAP_ENTRIES: Final = 1000
-_position_cache: Final[dict[tuple[str, str, Hashable, bool], DataPosition]] = {}
+_position_cache: Final[dict[tuple[str, str, str, bool], DataPosition]] = {}
 """By host, data dir, fingerprint and `whole_log`: a log is transferred again only if its files have changed."""
 
 
@@ -115,15 +115,13 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
         db = read_db(host, read_db_state) or DbState()
     except UnreadableDb as problem:
         db = DbState(reason=str(problem.facts["reason"]))
-    # A clean stop commits the db file once more, without any change to its content or to the log.
-    content_key = (host.ssh, host.data_dir, (placement.log_part(fingerprint), db), whole_log)
-    position = _position_cache.get(content_key)
-    if position is None and not whole_log:
+    position = None
+    if not whole_log:
         with tempfile.TemporaryDirectory(dir=directory) as copy:
             position = fetch_recent_log(host, db, copy)
-    position = replace(position or _with_log(host, db, directory), name=host.name, fingerprint=fingerprint)
+    position = replace(position or _with_log(host, db, directory), fingerprint=fingerprint)
     if position.has_log and not position.db_reason:
-        _position_cache[key] = _position_cache[content_key] = position
+        _position_cache[key] = position
     else:
         _require_permission(host)
     return position
