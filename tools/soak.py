@@ -189,6 +189,7 @@ PARTS: Final = (
         "tests/integration/balsadm/operations/test_interop_recover_quorum.py",
         "tests/integration/balsadm/operations/test_interop_recover_space.py",
         "tests/integration/balsadm/operations/test_interop_recover_only.py",
+        "tests/integration/balsadm/operations/test_interop_patroni_majority.py",
         "tests/e2e/balsadm/test_interop_recover_ssh.py",
         "tests/e2e/balsadm/test_interop_recover_containers.py",
         "tests/e2e/operator/test_operator_disasters.py",
