@@ -63,6 +63,19 @@ _METADATA: Final = (("client-api-version", API_VERSION),)
 _REQUIRE_LEADER: Final = (("hasleader", "true"),)
 
 
+class LoginHistory:
+    """Shared by the clients of a tool that asks one cluster many questions, also while that has no leader.
+
+    A login goes through the log, so it waits for a leader. After one has waited in vain, the next ones fail at once
+    while there is none.
+    """
+
+    __slots__ = ("has_timed_out",)
+
+    def __init__(self) -> None:
+        self.has_timed_out = False
+
+
 class _Attempts:
     """Counts of the earlier attempts of one call."""
 
@@ -110,6 +123,7 @@ class Channel:
         # The next call must fetch a token first.
         self.lacks_token = False
         self.token_at = -1.0
+        self.login_history: LoginHistory | None = None
         self._is_logging_in = False
         # Called with the endpoint's name for each attempt of a unary call that it refused or that timed out.
         self.on_failure: Callable[[int, Status, str], None] | None = None

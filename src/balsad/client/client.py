@@ -214,11 +214,28 @@ class Client:
         left = float("inf") if deadline is None else max(0.0, deadline - self.loop.time())
         timeout = left if self._dial_timeout_s is None else min(left, self._dial_timeout_s)
         try:
-            response = await self.auth.authenticate(self._user, self._password, timeout=timeout)
-            self.channel.token = response.token
+            self.channel.token = await self._request_token(timeout)
         except AuthNotEnabledError:
             self.channel.token = ""
         self.channel.lacks_token = False
+
+    async def _request_token(self, timeout: float) -> str:
+        from balsad.client.messages import AuthenticateRequest, AuthenticateResponse
+        from balsad.errors import Code
+
+        channel, history = self.channel, self.channel.login_history
+        if history is None or not history.has_timed_out:
+            try:
+                return (await self.auth.authenticate(self._user, self._password, timeout=timeout)).token
+            except RequestError as error:
+                if history is not None and error.code == Code.DEADLINE_EXCEEDED:
+                    history.has_timed_out = True
+                raise
+        request, path = AuthenticateRequest(name=self._user, password=self._password), "/etcdserverpb.Auth/Authenticate"
+        deadline = channel.deadline(timeout)
+        response = await channel.unary(path, request, AuthenticateResponse, deadline=deadline, require_leader=True)
+        history.has_timed_out = False
+        return response.token
 
     async def sync(self, *, timeout: float | None = None) -> None:
         """Use the client URLs of all started voters as endpoints."""
@@ -246,6 +263,7 @@ class Client:
         # Without a token, some calls, such as Defragment, fail with an error that does not trigger a token refresh.
         client.channel.token = self.channel.token
         client.channel.lacks_token = self.channel.lacks_token
+        client.channel.login_history = self.channel.login_history
         client.channel.request_bytes_max = self.channel.request_bytes_max
         client.channel.answer_bytes_max = self.channel.answer_bytes_max
         client.channel.on_failure = self.channel.on_failure

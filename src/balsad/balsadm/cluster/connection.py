@@ -274,6 +274,7 @@ def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
     )
     # Problems say it.
     client.channel.explains = False
+    client.channel.login_history = routes.login_history()
     return client
 
 

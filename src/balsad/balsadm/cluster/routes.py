@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from balsad.balsadm.kubectl.statefulset import StatefulSet
+    from balsad.client.channel import LoginHistory
     from balsad.client.loop_protocols import Loop
 
 _POLL_S: Final = 0.005
@@ -63,6 +64,7 @@ class _Selection:
         """Endpoints from the operator that are no pods, such as a load balancer."""
         self.opened: list[StatefulSet] = []
         self.silent: SilentAddresses | None = None
+        self.logins: LoginHistory | None = None
 
 
 _selection: Final = _Selection()
@@ -100,6 +102,14 @@ def expect_lost_hosts() -> None:
     _selection.silent = _selection.silent or SilentAddresses()
 
 
+def login_history() -> LoginHistory:
+    """That of the selected cluster, for all its clients."""
+    from balsad.client.channel import LoginHistory
+
+    _selection.logins = _selection.logins or LoginHistory()
+    return _selection.logins
+
+
 def prepare(urls: Sequence[str]) -> None:
     """Call it before the timeouts of requests to these URLs begin. Raises Problem."""
     if _selection.tunnels is not None:
@@ -116,7 +126,7 @@ def selected() -> StatefulSet | None:
 
 def close() -> None:
     """End the port forwards and remove the helper pods. The end of the process does that too, but does not wait."""
-    _selection.statefulset = _selection.containers = _selection.tunnels = None
+    _selection.statefulset = _selection.containers = _selection.tunnels = _selection.logins = None
     _selection.direct.clear()
     if _selection.silent is not None:
         _selection.silent.close()

@@ -19,7 +19,11 @@ from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover import later_members
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.client import Client as AsyncClient
+from balsad.client.channel import LoginHistory
+from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
+from balsad.errors import NoLeaderError, RequestError
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.storage import Backend, schema
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
@@ -171,6 +175,20 @@ def test_a_member_whose_peer_port_is_closed_is_named_with_that_cause(tmp_path, m
         cluster.put("key", "served", cluster[0])
 
 
+def assert_only_the_first_login_waits(survivor):
+    loop = SmallLoop()
+    client = AsyncClient([survivor.client_url], user="root", password="secret", dial_timeout_s=2, loop=loop)
+    client.channel.login_history = LoginHistory()
+
+    def is_refused_at_once():
+        with pytest.raises(RequestError) as caught:
+            loop.run(client.connect())
+        return isinstance(caught.value, NoLeaderError) and client.channel.login_history.has_timed_out
+
+    wait_until(is_refused_at_once)
+    loop.run(client.close())
+
+
 def test_users_and_v2_keys_are_kept_and_an_old_token_is_rejected_at_once(tmp_path, monkeypatch):
     with operated(tmp_path, "3.5", monkeypatch, "--enable-v2", "--bcrypt-cost=4", size=2) as cluster:
         survivor = cluster[0]
@@ -186,7 +204,7 @@ def test_users_and_v2_keys_are_kept_and_an_old_token_is_rejected_at_once(tmp_pat
             application.get("key")
             wait_until(lambda: b"authEnabled\x01" in (survivor.data_dir / "member/snap/db").read_bytes())
             lose(cluster[1])
-            survivor.stop()
+            assert_only_the_first_login_waits(survivor)
 
             assert run("recover", "quorum", "--yes", "--user=root:secret")["result"]["done"] == STEPS
 
