@@ -12,7 +12,7 @@ from typing import Final
 
 from bench.harness.contenders import COMPILED
 from bench.reports.documents import Documents, Row, RunError, format_ratio, publish
-from bench.reports.published import RECOVERY_HEADLINES
+from bench.reports.published import RECOVERY_HEADLINE_GIB, RECOVERY_HEADLINES
 
 LABELS: Final = {
     "restore-backup": "`restore` from a backup",
@@ -25,9 +25,9 @@ LABELS: Final = {
 }
 
 
-def _ratios(runs: Sequence[Row]) -> tuple[float, list[float]]:
-    """Of the times until service: the median, and that of each run."""
-    ratios = [run["ours"]["service_s"] / run["by_hand"]["service_s"] for run in runs]
+def _ratios(runs: Sequence[Row], figure: str = "service_s") -> tuple[float, list[float]]:
+    """The median, and the ratio of each run."""
+    ratios = [run["ours"][figure] / run["by_hand"][figure] for run in runs]
     return statistics.median(ratios), ratios
 
 
@@ -38,6 +38,7 @@ def _cells(runs: Sequence[Row]) -> list[str]:
 
     return [
         str(len(runs)),
+        pair("first_write_s", 1, 1) if runs[0]["ours"].get("first_write_s") else "",
         pair("service_s", 1, 1),
         format_ratio(*_ratios(runs)),
         pair("end_s", 1, 1),
@@ -61,8 +62,9 @@ def render(results: Iterable[Row]) -> Documents:
         if len(commits := {run["conditions"]["commit"] for run in runs}) > 1:
             raise RunError(f"{label}: the results are from several commits: {', '.join(sorted(commits))}")
         documents.set_row("recovery", [label, *_cells(runs)])
-        if build == COMPILED and (headline := RECOVERY_HEADLINES.get((name, gib))):
-            documents.set_headline(headline, *_ratios(runs))
+        for (row, figure), headline in RECOVERY_HEADLINES.items():
+            if (row, gib, build) == (name, RECOVERY_HEADLINE_GIB, COMPILED):
+                documents.set_headline(headline, *_ratios(runs, figure))
     return documents
 
 

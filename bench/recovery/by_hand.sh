@@ -21,13 +21,13 @@ member() {
     ssh "$address" "echo ETCD_INITIAL_CLUSTER_STATE=existing >> /etc/etcd.env; systemctl start --no-block etcd"
 }
 
-# FILE [FLAG], on all hosts at once.
+# FILE, on all hosts at once.
 restore() {
     number=0 jobs=
     for address in $ADDRESSES; do
         number=$((number + 1))
         ssh "$address" "set -e; cat > /srv/snapshot.db; mv $DATA_DIR $DATA_DIR.old
-            etcdutl snapshot restore /srv/snapshot.db ${2:-} --data-dir $DATA_DIR --name m$number \
+            etcdutl snapshot restore /srv/snapshot.db --data-dir $DATA_DIR --name m$number \
                 --initial-cluster $INITIAL_CLUSTER --initial-advertise-peer-urls http://$address:2380
             systemctl start --no-block etcd; rm /srv/snapshot.db" < "$1" &
         jobs="$jobs $!"
@@ -35,10 +35,20 @@ restore() {
     for job in $jobs; do wait "$job"; done
 }
 
-# From the db of m1.
+# Restarts m1 with --force-new-cluster, and adds the others again.
 quorum() {
-    ssh "${ADDRESSES%% *}" "systemctl stop etcd && cat $DATA_DIR/member/snap/db" > survivor.db
-    restore survivor.db --skip-hash-check
+    ssh "${ADDRESSES%% *}" "systemctl stop etcd; echo ETCD_FORCE_NEW_CLUSTER=true >> /etc/etcd.env
+        systemctl start etcd; sed -i /FORCE_NEW/d /etc/etcd.env"
+    number=1
+    for address in ${ADDRESSES#* }; do
+        number=$((number + 1))
+        until added=$(ctl member add m$number --learner --peer-urls "http://$address:2380"); do sleep 0.2; done
+        ssh "$address" "cp /etc/etcd.env /etc/etcd.env.first; cat >> /etc/etcd.env; systemctl start --no-block etcd" <<END
+$(echo "$added" | grep ^ETCD_INITIAL_CLUSTER)
+END
+        until ctl member promote "$(echo "$added" | awk '$1 == "Member" { print $2 }')"; do sleep 0.2; done
+        ssh "$address" "mv /etc/etcd.env.first /etc/etcd.env"
+    done
 }
 
 "$@"

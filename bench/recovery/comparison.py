@@ -1,9 +1,9 @@
 """The recovery benchmark: balsadm beside the guide's procedure as a script. `python -m bench.recovery --help`.
 
 Both repair the same failure of three members of real etcd on systemd hosts, over real ssh. The clock stops when every
-affected member serves the last key; for a backup, when the command ends. Each result is printed as soon as it is
-known: as a line of JSON on standard output, and as text on standard error. It needs root, systemd and sshd.
-With --pods, the members are those of a StatefulSet instead (recovery_pods.py).
+affected member serves the last key; for a backup, when the command ends. The first write is timed too. Each result is
+printed as soon as it is known: as a line of JSON on standard output, and as text on standard error.
+It needs root, systemd and sshd. With --pods, the members are those of a StatefulSet instead (pods.py).
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ import tempfile
 import time
 from collections.abc import Sequence
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -28,9 +29,9 @@ from bench.loads.connection import LoadError
 from bench.recovery import pods as recovery_pods
 from bench.recovery.copies import measure_copies
 from bench.recovery.cost import Cost, measure_command, print_result
-from bench.recovery.site import DATA_DIR, Site, open_site, serves_at, write_snapshot
+from bench.recovery.site import DATA_DIR, Site, accepts_write_at, open_site, put_keys, serves_at, write_snapshot
 from tests.kit.hosts.systemd_hosts import SystemdHost
-from tests.kit.judges import newest
+from tests.kit.judges import find, newest
 from tests.kit.processes import sandbox
 
 ROWS: Final = ("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage")
@@ -52,7 +53,9 @@ _CONNECTED_S: Final = 6.0
 class Benchmark:
     """One run of the rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
 
-    def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path) -> None:
+    def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path, logged_bytes: int = 0) -> None:
+        """`logged_bytes` are written through the API before each lost majority, on top of the snapshot."""
+        self._logged_bytes = logged_bytes
         self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
         self._work, self._target = site.directory / "operator", site.directory / "target"
         self._has_backup = False
@@ -69,6 +72,9 @@ class Benchmark:
         if row in _RECOVER_ROWS:
             procedure, survivors, arguments = _RECOVER_ROWS[row]
             lost = hosts[survivors:]
+            if self._logged_bytes:
+                self._by_hand(hosts, "restore", str(self._snapshot))
+                put_keys(hosts[0].address, self._logged_bytes)
             # `recover --yes` does not accept that writes may be lost, so the bare command is confirmed at its prompt.
             return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed="prod\n")
         if row == "restore-file":
@@ -115,23 +121,30 @@ class Benchmark:
         affected = self._site.hosts[::-1] if len(lost) > 1 else lost
         has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
         log = self._site.directory.parent / "commands.log"
-        return measure_command(command, self._work, self._environment(), log, has_service, typed)
+        writes = partial(accepts_write_at, self._site.hosts[0].address) if len(lost) > 1 else None
+        return measure_command(command, self._work, self._environment(), log, has_service, typed, accepts_write=writes)
+
+
+def _etcd(options: argparse.Namespace) -> str | None:
+    return find("3.5", "etcd") if options.long_wal else newest("etcd")
 
 
 def _run_size(options: argparse.Namespace) -> None:
     """Inside the sandbox. Raises LoadError."""
-    (gib,), directory, etcd = options.gib, Path(options.inside), Path(newest("etcd") or "").parent
+    (gib,), directory, etcd = options.gib, Path(options.inside), Path(_etcd(options) or "").parent
     os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
     snapshot = directory / "snapshot.db"
     with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
         if options.copies:
             measure_copies(site, shlex.split(options.balsadm), gib)
             return
-        write_snapshot(snapshot, int(gib * 2**30))
+        logged_bytes = int(gib * 2**30) if options.long_wal else 0
+        write_snapshot(snapshot, int(gib * 2**30) - logged_bytes)
         for _ in range(options.runs):
-            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot)
+            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot, logged_bytes)
             for row in (row for row in ROWS if row in (options.row or ROWS)):
-                print_result(row, gib, options.build, etcd.name, *benchmark.measure(row))
+                build = f"{options.build}, with as much WAL" if options.long_wal else options.build
+                print_result(row, gib, build, etcd.name, *benchmark.measure(row))
 
 
 def _run_in_pods(options: argparse.Namespace) -> None:
@@ -144,9 +157,12 @@ def _run_in_pods(options: argparse.Namespace) -> None:
 
 def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench.recovery", description=__doc__)
-    parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.4 and 4)")
+    parser.add_argument("--gib", type=float, action="append", help="database size; repeatable (default: 0.6)")
     parser.add_argument("--pods", action="store_true", help="in a StatefulSet, beside kubectl (default size: 1 GiB)")
     parser.add_argument("--copies", action="store_true", help="instead, the check and the comparison of old copies")
+    parser.add_argument(
+        "--long-wal", action="store_true", help="a lost majority of etcd 3.5, whose WAL has all the data"
+    )
     parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
     parser.add_argument("--runs", type=int, default=1, help="of each row on systemd hosts (default: 1)")
     parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
@@ -157,22 +173,27 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     options = parser.parse_args(arguments)
     if options.runs < 1 or (options.runs > 1 and (options.pods or options.copies)):
         parser.error("--runs must be at least 1, and cannot be combined with --pods or --copies")
+    if options.long_wal:
+        options.row = options.row or ["quorum", "quorum-outage"]
+        if options.pods or options.copies or not set(options.row) <= {"quorum", "quorum-outage"}:
+            parser.error("--long-wal measures only the rows quorum and quorum-outage, on systemd hosts")
     return options
 
 
 def _run(options: argparse.Namespace) -> int:
     """Each size gets its own sandbox. Raises LoadError."""
-    if reason := sandbox.why_not() or ("" if newest("etcd") else "no etcd is built; run `make etcds`"):
+    if reason := sandbox.why_not() or ("" if _etcd(options) else "no etcd is built; run `make etcds`"):
         raise LoadError(reason)
     if options.balsadm is None and options.build not in (COMPILED, UNCOMPILED):
         raise LoadError(f"--build {options.build} needs --balsadm")
     balsadm = options.balsadm or shlex.join([*contenders.balsad(options.build).program.command[:-2], "-c", _MAIN])
-    for gib in options.gib or ((1.0,) if options.pods else (0.4, 4.0)):
+    for gib in options.gib or ((1.0,) if options.pods else (0.6,)):
         with tempfile.TemporaryDirectory(prefix="recovery-", dir=options.directory) as directory:
             site, log = Path(directory, "site").absolute(), Path(directory, "commands.log")
             site.mkdir()
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
             flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
+            flags += ["--long-wal"] if options.long_wal else []
             flags += ["--copies"] if options.copies else [f"--runs={options.runs}"]
             with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
                 code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode

@@ -29,6 +29,8 @@ class Cost:
     """Memory, disk and CPU time are those of the operator's machine. Traffic is that between all machines."""
 
     service_s: float = 0.0
+    first_write_s: float | None = None
+    """None if the cluster accepts writes all the time."""
     end_s: float = 0.0
     sent_until_service_bytes: int = 0
     sent_bytes: int = 0
@@ -45,6 +47,7 @@ def measure_command(
     serves: Callable[[], bool] | None,
     typed: str = "",
     code: int = 0,
+    accepts_write: Callable[[], bool] | None = None,
 ) -> Cost:
     """Run a command in `work`, and append its output to `log`. Raises LoadError.
 
@@ -53,19 +56,24 @@ def measure_command(
     """
     os.sync()
     cost, sent_before, began = Cost(), _sent_bytes(), time.monotonic()
-    with log.open("a") as output, _keyboard(typed) as keyboard, ThreadPoolExecutor(1) as pool:
+    with log.open("a") as output, _keyboard(typed) as keyboard, ThreadPoolExecutor(2) as pool:
         print("$", shlex.join(command), file=output, flush=True)
         start = output.tell()
         process = subprocess.Popen(command, cwd=work, env=environment, stdin=keyboard, stdout=output, stderr=output)
 
-        def await_service() -> None:
-            while serves is not None and not serves() and not process.returncode:
+        def await_condition(holds: Callable[[], bool] | None) -> float:
+            while holds is not None and not holds() and not process.returncode:
                 if cost.end_s and time.monotonic() > began + cost.end_s + _SERVICE_S:
                     raise LoadError(f"the members do not serve after {shlex.join(command)}")
                 time.sleep(_POLL_S)
-            cost.service_s, cost.sent_until_service_bytes = time.monotonic() - began, _sent_bytes() - sent_before
+            return time.monotonic() - began
+
+        def await_service() -> None:
+            cost.service_s = await_condition(serves)
+            cost.sent_until_service_bytes = _sent_bytes() - sent_before
 
         service = pool.submit(await_service)
+        first_write = None if accepts_write is None else pool.submit(await_condition, accepts_write)
         while not (ended := os.wait4(process.pid, os.WNOHANG))[0]:
             cost.memory_bytes = max(cost.memory_bytes, _resident_bytes(process.pid))
             cost.disk_bytes = max(cost.disk_bytes, _allocated_bytes(work))
@@ -73,6 +81,7 @@ def measure_command(
         process.returncode = os.waitstatus_to_exitcode(ended[1])
         cost.end_s, cost.cpu_s = time.monotonic() - began, ended[2].ru_utime + ended[2].ru_stime
         service.result()
+        cost.first_write_s = None if first_write is None else first_write.result()
     if process.returncode != code:
         printed = log.read_bytes()[start:].decode(errors="replace")
         raise LoadError(f"{shlex.join(command)} failed with exit code {process.returncode}:\n{printed}")
@@ -134,8 +143,9 @@ def is_within_bound(by_hand_s: float, balsadm_s: float) -> bool:
 
 
 def _describe(cost: Cost) -> str:
+    first_write = "" if cost.first_write_s is None else f"first write after {cost.first_write_s:.1f} s, "
     return (
-        f"serves after {cost.service_s:.1f} s, ends after {cost.end_s:.1f} s, {cost.cpu_s:.1f} s of CPU,"
+        f"{first_write}serves after {cost.service_s:.1f} s, ends after {cost.end_s:.1f} s, {cost.cpu_s:.1f} s of CPU,"
         f" sent {cost.sent_until_service_bytes >> 20} MiB until service and {cost.sent_bytes >> 20} MiB in all,"
         f" memory {cost.memory_bytes >> 20} MiB, disk {cost.disk_bytes >> 20} MiB"
     )

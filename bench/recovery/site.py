@@ -9,6 +9,7 @@ It exists only inside a sandbox of the test kit.
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import itertools
 import json
@@ -25,6 +26,7 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.history.verifier import trim
+from balsad.client import Client
 from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes.large_store import key_of, write_db
 
@@ -88,6 +90,33 @@ def serves_at(address: str) -> bool:
             return b'"kvs"' in connection.getresponse().read()
     except (OSError, HTTPException):
         return False
+
+
+def accepts_write_at(address: str) -> bool:
+    """A request that waits for a leader would delay the member's stop, so this one fails at once without one."""
+    try:
+        with closing(HTTPConnection(address, 2379, timeout=1)) as connection:
+            body = json.dumps({"key": b64encode(b"/probe").decode()})
+            connection.request("POST", "/v3/kv/put", body, {"Grpc-Metadata-hasleader": "true"})
+            return b'"revision"' in connection.getresponse().read()
+    except (OSError, HTTPException):
+        return False
+
+
+def put_keys(address: str, size_bytes: int) -> None:
+    """Write about this much through the API, so that the members' logs have it too."""
+
+    async def put_all() -> None:
+        pending = zip(range(size_bytes // _ROW_BYTES), values(random.Random(1)), strict=False)
+        async with Client([f"http://{address}:2379"]) as client:
+
+            async def put_next() -> None:
+                for number, value in pending:
+                    await client.put(key_of(number), value[:_ROW_BYTES])
+
+            await asyncio.gather(*(put_next() for _ in range(32)))
+
+    asyncio.run(put_all())
 
 
 def values(chance: random.Random) -> Iterator[bytes]:

@@ -94,14 +94,21 @@ HEADLINES: Final = {
     (MEMORY, "peak_anon_mib"): Headline(("Memory under small writes", "小写入负载下的内存"), _BALSAD, _ETCD),
 }
 """By cell and figure."""
+RECOVERY_HEADLINE_GIB: Final = 0.6
 RECOVERY_HEADLINES: Final = {
-    ("restore-file", 4.0): Headline(("Time to restore 4 GiB", "恢复 4 GiB 的用时"), _BALSADM, _SCRIPT),
-    ("member-outage", 4.0): Headline(
-        ("Time to repair a lost member of 4 GiB", "修复丢失的成员（4 GiB）的用时"), _BALSADM, _SCRIPT
+    ("quorum-outage", "first_write_s"): Headline(
+        ("**Time to the first write after a lost majority**", "**失去多数派后到首次写入的用时**"), _BALSADM, _SCRIPT
     ),
-    ("backup", 4.0): Headline(("Time to back up and test 4 GiB", "备份并验证 4 GiB 的用时"), _BALSADM, _SCRIPT),
+    ("quorum-outage", "service_s"): Headline(
+        ("Time until all three members are back", "三个成员全部恢复的用时"), _BALSADM, _SCRIPT
+    ),
+    ("member-outage", "service_s"): Headline(
+        ("Time to repair a lost member", "修复丢失的成员的用时"), _BALSADM, _SCRIPT
+    ),
+    ("restore-file", "service_s"): Headline(("Time to restore a snapshot", "恢复快照的用时"), _BALSADM, _SCRIPT),
+    ("backup", "service_s"): Headline(("Time to back up and test", "备份并验证的用时"), _BALSADM, _SCRIPT),
 }
-"""By row of `bench.recovery` and size in GiB."""
+"""By row and figure."""
 
 CELLS: Final = frozenset(
     line.cell

@@ -10,9 +10,11 @@ from bench.recovery.cost import Cost
 from bench.reports.documents import READMES, Documents, RunError
 
 
-def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77) -> dict:
+def result(row: str, gib: float = 0.6, commit: str = "abc", seconds: float = 77) -> dict:
     ours = Cost(service_s=seconds, end_s=90, sent_bytes=16 << 30, memory_bytes=300 << 20, disk_bytes=4 << 30)
     by_hand = Cost(service_s=88, end_s=80, sent_bytes=12 << 30, memory_bytes=30 << 20)
+    if row.startswith("quorum"):
+        ours.first_write_s, by_hand.first_write_s = seconds / 11, 8
     fields = {"row": row, "gib": gib, "build": "compiled", "ours": asdict(ours), "by_hand": asdict(by_hand)}
     return fields | {"conditions": {"version": "9.9", "commit": commit, "etcd": "3.7.5"}}
 
@@ -20,23 +22,24 @@ def result(row: str, gib: float = 4.0, commit: str = "abc", seconds: float = 77)
 def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     documents = recovery_page.render(result(row, seconds=seconds) for seconds in (132, 66, 44) for row in recovery.ROWS)
 
-    times = "| 3 | 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
+    times = "| 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
     line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9, 3.7.5 |"
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
+    assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 2
     for path, tie in zip(READMES, ("tie", "持平"), strict=True):
-        assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 3
+        assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 5
         assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")
 
 
 def test_a_partial_run_replaces_only_its_rows() -> None:
-    results = [result("member-outage", gib=0.4), result("backup", gib=1) | {"build": "compiled, in pods"}]
+    results = [result("member"), result("backup", gib=1) | {"build": "compiled, in pods"}]
 
     before, after = (
         "".join(files.texts.values()).splitlines() for files in (Documents(), recovery_page.render(results))
     )
 
     changed = [new.split(" | ")[0] for old, new in zip(before, after, strict=True) if old != new]
-    assert changed == ["| 0.4 GiB: `recover` alone, after a lost member", "| 1 GiB, in pods: `backup run`"]
+    assert changed == ["| 0.6 GiB: `recover member`", "| 1 GiB, in pods: `backup run`"]
 
 
 def test_a_row_from_several_commits_is_refused() -> None:
