@@ -172,12 +172,13 @@ class _StartCheck:
     def _check_rules(self, values: Mapping[str, str]) -> None:
         fields: dict[str, Any] = {}
         for name in _VALIDATED:
-            if _UNRESOLVED.search(values.get(name, "")) or values.get(name) == "":
-                if name in ("heartbeat-interval", "election-timeout"):
-                    return  # each limits the other
-            elif name in values and (name != "log-level" or self.release.series >= (3, 5)):
-                with suppress(ValueError):  # the checks of flags and variables have accepted it
+            if name not in values or (name == "log-level" and self.release.series < (3, 5)):
+                continue
+            if values[name] and not _UNRESOLVED.search(values[name]):
+                with suppress(ValueError):  # reporting that is left to the checks of flags and variables
                     fields[FLAGS[name].field] = FLAGS[name].kind.parse(values[name])
+            if FLAGS[name].field not in fields and name in ("heartbeat-interval", "election-timeout"):
+                return  # each limits the other, and the default must not stand in for an unknown value
         config = replace(ServerConfig(), **fields)
         try:
             check(config)

@@ -35,12 +35,13 @@ def check(request: pytest.FixtureRequest, tmp_path: Path) -> Check:
     release = Release(version="3.6.0", balsad="-" if request.param == "balsad" else "")
     server = EtcdServer(name="a", endpoints=(), pid=str(os.getpid()))
 
-    def run(arguments: str, directives: str = "", config: str | None = None, changes: dict | None = None):
+    def run(arguments: str, directives: str = "", config=None, changes: dict | None = None, is_running=True):
         files = {UNIT: f"[Service]\n{directives}\nExecStart={program} {arguments}\n".replace("TMP", str(tmp_path))}
         files |= {} if config is None else {CONFIG: config}
         environment = parse_environment(directives.partition("Environment=")[2])
         settings = UnitSettings(files=files, service="etcd.service", unit_paths=(UNIT,), environment=environment)
-        member = Installation(host=MemberHost(name="a"), running=server, next_start=describe_server(settings))
+        running = server if is_running else None
+        member = Installation(host=MemberHost(name="a"), running=running, next_start=describe_server(settings))
         try:
             stored_settings.check_stored_settings(member, changes or {}, release)
         except Problem as problem:
@@ -115,6 +116,14 @@ def test_a_valid_unit_is_accepted(check: Check, arguments: str, directives: str)
 )
 def test_a_valid_config_file_is_accepted(check: Check, config: str) -> None:
     assert check(f"--config-file={CONFIG}", "Environment=ETCD_MAX_WALS=ignored", config) is None
+
+
+@pytest.mark.parametrize("check", ["balsad"], indirect=True)
+def test_an_unparsable_value_is_not_checked_as_the_default(check: Check) -> None:
+    variables = "Environment=ETCD_HEARTBEAT_INTERVAL=250 ETCD_ELECTION_TIMEOUT=2500ms"
+
+    assert "2500ms" in check("", variables).facts["reason"]
+    assert check("", variables, is_running=False) is None  # its log has the cause
 
 
 def test_changes_are_accepted_only_if_they_correct_the_error(check: Check) -> None:
