@@ -109,6 +109,7 @@ def test_all_unreadable_files_are_named_even_behind_a_closed_directory() -> None
     [
         ("WorkingDirectory=/srv/gone", "no-directory", "/srv/gone"),
         ("WorkingDirectory=/srv/gone\nExecStartPre=/bin/true", "no-directory", "/srv/gone"),
+        ("ExecStartPre=-/bin/ls /srv/gone\nExecStartPre=/bin/false", "failed", "/bin/false"),
         ("ExecStart=\nExecStart=/srv/gone", "no-program", "/srv/gone"),
         ("ExecStart=\nExecStart=/etc/passwd", "not-executable", "/etc/passwd"),
         ("ExecStart=\nExecStart=/srv/start", "no-interpreter", "/bin/sh^M"),

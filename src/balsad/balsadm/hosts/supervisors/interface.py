@@ -80,6 +80,8 @@ class StartFault:
     source: str
     """The unit, which names the path in its setting `key`."""
     key: str
+    exit_code: int | None = None
+    """Set if `path` is a command that has run before the member's program, and has failed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -166,9 +166,10 @@ def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosi
 
 
 def _explain_start_fault(diagnosis: MemberDiagnosis, fault: StartFault, texts: Texts) -> MemberDiagnosis:
+    line = texts(f"start-fault.{fault.cause}", path=fault.path, code=fault.exit_code, unit=fault.source)
     return replace(
         diagnosis,
-        log_line=_safe(texts(f"start-fault.{fault.cause}", path=fault.path)),
+        log_line=_safe(line),
         message_id="unit-not-started",
         is_fatal=True,
         setting_places=_safe(texts("setting.in-supervisor", source=fault.source, key=fault.key)),

@@ -11,6 +11,7 @@ TEXTS: Final[dict[str, str]] = {
     "start-fault.not-executable": "203/EXEC: {path} is not executable",
     "start-fault.no-interpreter": "203/EXEC: the start script's interpreter, {path}, does not exist",
     "start-fault.not-run": "203/EXEC: systemd could not run {path}; check its permissions, its format and its SELinux label",
+    "start-fault.failed": "the ExecStartPre command {path} failed with exit code {code}, so etcd was not started; the log of {unit} has its output",
     "evidence.exited.setting": "{about:Its|Their} last run ended with an error ({reason}). That is set in {places}.",
     "problem.config-file-missing": "{service} starts etcd with the config file {path}, which does not exist. Restore it, or correct --config-file. ¶To see it: {command}",
     "problem.config-file-unparsable": "etcd's config file {path} is not valid YAML. Correct line {line} ({reason}). ¶To see it: {command}",

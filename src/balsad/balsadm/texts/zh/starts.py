@@ -11,6 +11,7 @@ TEXTS: Final[dict[str, str]] = {
     "start-fault.not-executable": "203/EXEC：{path} 不可执行",
     "start-fault.no-interpreter": "203/EXEC：启动脚本的解释器 {path} 不存在",
     "start-fault.not-run": "203/EXEC：systemd 无法运行 {path}；请检查其权限、文件格式和 SELinux 标签",
+    "start-fault.failed": "ExecStartPre 命令 {path} 失败，退出码为 {code}，因此 etcd 未启动；其输出见 {unit} 的日志",
     "evidence.exited.setting": "{about:它|它们}上一次运行因错误而结束（{reason}）。该设置位于 {places}。",
     "problem.config-file-missing": "{service} 使用配置文件 {path} 启动 etcd，但该文件不存在。请恢复该文件，或更正 --config-file。¶查看内容：{command}",
     "problem.config-file-unparsable": "etcd 的配置文件 {path} 不是有效的 YAML。请更正第 {line} 行（{reason}）。¶查看内容：{command}",

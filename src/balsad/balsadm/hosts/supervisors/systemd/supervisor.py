@@ -31,7 +31,12 @@ from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.readers import other_readers
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
-from balsad.balsadm.hosts.supervisors.systemd.unit_start import find_denied_paths, find_start_fault, require_startable
+from balsad.balsadm.hosts.supervisors.systemd.unit_start import (
+    EXIT_CODES_OF_SYSTEMD,
+    find_denied_paths,
+    find_start_fault,
+    require_startable,
+)
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
@@ -43,7 +48,6 @@ _DEPENDENTS: Final = load_script(__name__, "dependents.sh")
 _PROBE: Final = _DEPENDENTS + load_script(__name__, "probe.sh")
 CONTROL: Final = _DEPENDENTS + load_script(__name__, "control.sh")
 
-_EXIT_CODES_OF_SYSTEMD: Final = range(200, 246)
 _EXIT_CODE_OF_SIGNALS: Final = 128
 """A start script adds it to the number of the signal that has ended its child."""
 _MESSAGE_IDS: Final = {"oom-kill": "out-of-memory", "timeout": "unit-timeout"}
@@ -75,12 +79,13 @@ class SystemdSupervisor(ShellSupervisor):
         detail = report["SubState"] if report["Result"] in ("", "success") else report["Result"]
         status = int(report["ExecMainStatus"] or 0)
         last_exit = {"exit-code": f"exit code {status}", "signal": f"signal {status}", "core-dump": f"signal {status}"}
-        is_unstarted = detail == "resources" or (detail == "exit-code" and status in _EXIT_CODES_OF_SYSTEMD)
+        is_unstarted = detail == "resources" or (detail == "exit-code" and status in EXIT_CODES_OF_SYSTEMD)
         message_id = "unit-not-started" if is_unstarted else _MESSAGE_IDS.get(detail, "")
         is_running, description = report["MainPID"] not in ("", "0"), f"{report['ActiveState']} ({detail})"
         fault = find_start_fault(self.host, report) if detail == "exit-code" and not is_running else None
         has_given_up = detail == "exit-code" and status < _EXIT_CODE_OF_SIGNALS
-        return MemberState(is_running, description, last_exit.get(detail, ""), message_id, fault, has_given_up)
+        exit_text = last_exit.get(detail, "") if status else ""  # with 0, another command of the unit has failed
+        return MemberState(is_running, description, exit_text, message_id, fault, has_given_up)
 
     def liveness_without_process(self) -> Liveness:
         report = unit.Report(self._run("unit_state"))

@@ -22,7 +22,8 @@ _Test = tuple[str, Sequence[str]]
 _SCRIPT: Final = load_script(__name__, "start.sh")
 _MAPPINGS: Final = ("RootDirectory", "RootImage", "BindPaths", "BindReadOnlyPaths")
 _CREATED: Final = ("StateDirectory", "CacheDirectory", "LogsDirectory", "ConfigurationDirectory", "ExecStartPre")
-_FAILED_COMMAND: Final = re.compile(r"\{ path=(?P<path>.*?) ; .* ; ignore_errors=no ; .* ; status=(?P<status>20[03])\b")
+_ENDED_COMMAND: Final = re.compile(r"\{ path=(?P<path>.*?) ; .* ; ignore_errors=no ; .* ; status=(?P<status>\d+)")
+EXIT_CODES_OF_SYSTEMD: Final = range(200, 246)
 _DENIAL: Final = re.compile(r"(?m)^(directory|owner|mode) (/.*)$")
 
 
@@ -42,18 +43,24 @@ def require_startable(host: MemberHost) -> None:
 
 
 def find_start_fault(host: MemberHost, report: unit.Report) -> StartFault | None:
-    """Name the path behind a last exit with 200/CHDIR or 203/EXEC. Raises Problem.
+    """Name the path behind a last exit with 200/CHDIR or 203/EXEC, or a failed `ExecStartPre`. Raises Problem.
 
     systemd's own line would mislead: it names the program if the directory or a script's interpreter is missing.
     """
     for key in ("ExecStartPre", "ExecStart"):
         for line in report.lines[key]:
-            if not (failed := _FAILED_COMMAND.match(line)):
+            if not (ended := _ENDED_COMMAND.match(line)):
                 continue
-            if failed["status"] == "200":
+            status = int(ended["status"])
+            if key == "ExecStartPre" and status and status not in EXIT_CODES_OF_SYSTEMD:
+                # Its arguments may hold secrets.
+                return StartFault(cause="failed", path=ended["path"], source=host.service, key=key, exit_code=status)
+            if status == 200:
                 key, call = "WorkingDirectory", ("directory_fault", report["WorkingDirectory"].lstrip("!-") or "/")
+            elif status == 203:
+                call = ("program_fault", ended["path"])
             else:
-                call = ("program_fault", failed["path"])
+                continue
             cause, _, path = machine_of(host).run(_SCRIPT.call(*call)).partition(" ")
             return StartFault(cause=cause, path=path, source=host.service, key=key)
     return None
