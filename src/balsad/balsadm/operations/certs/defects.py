@@ -21,6 +21,7 @@ from balsad.balsadm.operations.certs.keys import KeyFile
 WARNING_PERIOD: Final = timedelta(days=30)
 RENEW: Final = CertificateChange.of("certs renew")
 RENEW_CA: Final = CertificateChange.of("certs renew", "--ca")
+_REQUEST: Final = CertificateChange.of("certs renew", "--csr", "requests")
 _REQUIRED_USAGES: Final = {
     Role.SERVER: pem.SERVER_AUTH,
     Role.PEER: pem.SERVER_AUTH,
@@ -136,9 +137,8 @@ def leaf_defects(
         yield Finding(id="cert-missing-name", severity="error", about=about, remedy=RENEW, facts=facts)
     rejecting = [str(ca) for ca in inventory.verifiers_of(file) if not pem.is_trusted(chain, ca.certificates)]
     if rejecting:
-        yield Finding(
-            id="cert-untrusted", severity="error", about=about, remedy="", facts={"files": ", ".join(rejecting)}
-        )
+        facts = {"files": ", ".join(rejecting), "state": "installed" if leaf in file.certificates else "new"}
+        yield Finding(id="cert-untrusted", severity="error", about=about, remedy=_REQUEST, facts=facts)
 
 
 def missing_names(inventory: Inventory, file: CertificateFile, leaf: x509.Certificate) -> list[str]:

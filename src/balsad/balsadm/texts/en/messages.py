@@ -144,7 +144,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.cluster-unavailable": "`etcdctl` with API v2 could not reach any member. The reason follows `error #0`.",
     "do.cluster-unavailable": "Pass that reason to `balsadm explain`, and check `--endpoints` and the certificates.",
     "means.authority-unknown": "The certificate was not signed by the configured CA.",
-    "do.authority-unknown": "Set `--cacert` (`--trusted-ca-file`, `--peer-trusted-ca-file`) to etcd's CA. With kubeadm, that is `/etc/kubernetes/pki/etcd/ca.crt`.",
+    "do.authority-unknown": "Either the certificate or the CA file is wrong. On the members, `balsadm certs` checks both. A client needs etcd's CA; with kubeadm, that is `/etc/kubernetes/pki/etcd/ca.crt`.",
     "means.certificate-expired": "A certificate has expired or is not valid yet, or a host's clock is wrong.",
     "do.certificate-expired": "Find that certificate with `balsadm certs`, and renew it with `balsadm certs renew`. With kubeadm, you can also run `kubeadm certs renew all` and restart etcd.",
     "means.certificate-names": "A certificate lacks an address: the one that was dialed or, in a rejected connection from a peer, the one that the peer connected from.",

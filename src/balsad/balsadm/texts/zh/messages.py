@@ -144,7 +144,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.cluster-unavailable": "使用 v2 API 的 `etcdctl` 无法访问任何成员，原因在 `error #0` 之后。",
     "do.cluster-unavailable": "将该原因交给 `balsadm explain`，并检查 `--endpoints` 和证书。",
     "means.authority-unknown": "证书不是由所配置的 CA 签发的。",
-    "do.authority-unknown": "将 `--cacert`（`--trusted-ca-file`、`--peer-trusted-ca-file`）设为 etcd 的 CA。kubeadm 中是 `/etc/kubernetes/pki/etcd/ca.crt`。",
+    "do.authority-unknown": "证书或 CA 文件有误。`balsadm certs` 会检查成员上的这两种文件。客户端需要使用 etcd 的 CA，kubeadm 中是 `/etc/kubernetes/pki/etcd/ca.crt`。",
     "means.certificate-expired": "证书已过期或尚未生效，或者某台主机的时钟不正确。",
     "do.certificate-expired": "用 `balsadm certs` 找到该证书，再用 `balsadm certs renew` 续期。使用 kubeadm 时，也可以运行 `kubeadm certs renew all` 并重启 etcd。",
     "means.certificate-names": "证书中缺少某个地址：被连接的地址；如果是拒绝了对端成员的连接，则是该成员发起连接时的源地址。",

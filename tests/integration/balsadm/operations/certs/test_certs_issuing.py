@@ -137,6 +137,8 @@ def test_certificate_defects_are_detected(changed: dict, expected: list, tmp_pat
     inventory = inventory_of(tmp_path, fields.pop("ca"), pki.leaf("etcd", **fields))
     findings = file_defects(inventory, inventory.files[0], datetime.now(UTC))
     assert [(finding.id, finding.severity) for finding in findings] == expected
+    if "ca" in changed:
+        assert str(findings[0].remedy) == "balsadm certs renew --csr requests"
 
 
 @pytest.mark.parametrize("key_type", KEY_TYPES)
