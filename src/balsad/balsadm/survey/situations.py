@@ -217,7 +217,8 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             members.without_data,
             (Id.WITHOUT_DATA, Id.DIVERGENT_TIE, Id.INCOMPLETE_LOG),
             "A member's data is missing, damaged, outdated or divergent",
-            "`recover member`; in a tie, compare it with a backup first; `recover reset` if the leader sent wrong data",
+            "`recover member`, or correct `data-dir`; in a tie, check a backup; `recover reset` if the leader sent "
+            "wrong data",
         ),
         TableRule(members.lost_hosts, (Id.ABSENT, Id.BLANK), "A host is unreachable or blank", "`--gone MEMBER`"),
         TableRule(

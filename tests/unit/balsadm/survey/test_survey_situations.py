@@ -18,7 +18,7 @@ from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.readings.copies import CopyKind
-from balsad.balsadm.survey.readings.host import DataState, Obstacle, Rival
+from balsad.balsadm.survey.readings.host import DataState, MisplacedData, Obstacle, Rival
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
 from balsad.balsadm.survey.table.best_source import ON_OTHER_CONTROL_PLANE
@@ -309,6 +309,15 @@ def test_a_file_is_restored_from_its_host_or_declined():
 def test_an_answer_gives_a_situation_its_action(facts, answers, action):
     assert situations(facts)[0].action is None
     assert " ".join(situations(facts, answers)[0].action.line.words) == action
+
+
+def test_a_member_whose_own_data_is_in_another_directory_is_left_to_the_operator():
+    host = replace(STATES["empty"][1], misplaced_data=MisplacedData(path="/old", cause="set", places="/etc/etcd.env"))
+
+    situation = situations(with_last(ONE_DOWN, host=host))[0]
+
+    assert situation.action is None
+    assert (str(situation.command), str(situation.otherwise)) == ("balsadm recover", "balsadm recover member m3")
 
 
 def test_a_tie_between_hashes_is_left_to_the_operator():

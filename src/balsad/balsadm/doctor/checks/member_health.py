@@ -109,6 +109,8 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
     if host.addresses_after_move:
         variant = {"variant": "configured"} if host.configured_address else {}
         return {"id": "address-lost", "addresses": ", ".join(host.addresses_after_move), **variant}
+    if (misplaced := host.misplaced_data) is not None:
+        return {"id": "data-elsewhere", "other": misplaced.path, "variant": misplaced.cause, "places": misplaced.places}
     if host.other_data_dir:
         return {"id": "data-elsewhere", "other": host.other_data_dir}
     if host.wrong_keys is not None and not host.is_running:  # a repair has stopped it after a failed verification

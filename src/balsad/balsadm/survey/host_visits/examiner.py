@@ -39,6 +39,7 @@ from balsad.balsadm.survey.host_visits.logged_errors import (
     with_logged_error,
     with_named_settings,
 )
+from balsad.balsadm.survey.host_visits.misplaced_data import find_misplaced_data
 from balsad.balsadm.survey.host_visits.process_state import (
     has_live_process,
     is_known_to_be_stopped,
@@ -190,11 +191,12 @@ class HostExaminer:
             with_data = self.data_check.check_running(basics, member, installation.host)
         else:
             with_data = self.data_check.check_stopped(basics, member, installation.host, message_id)
+        misplaced = find_misplaced_data(self.data_check, member, installation, with_data)
         return CauseSearch(
             texts=self.texts,
             member=member,
             installation=installation,
-            evidence=with_data,
+            evidence=replace(with_data, misplaced_data=misplaced),
             message_id=message_id,
             has_quorum=self.facts.has_quorum,
         ).run()

@@ -179,11 +179,15 @@ def setting_obstacle(refusal: str, command: Advice) -> Obstacle:
 
 def data_nearby(host: MemberHost) -> str:
     """Find data where an edited `data-dir` setting, or that of a package, would have left it; else empty."""
+    return next(iter(nearby_data_dirs(host)), "")
+
+
+def nearby_data_dirs(host: MemberHost, *further: str) -> list[str]:
+    """List all such directories that have a WAL, after those of `further`."""
     own = host.data_dir.rstrip("/")
-    candidates = [posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
+    candidates = [*further, posixpath.dirname(own), f"{own}/default", f"{own}/default.etcd", "/var/lib/etcd"]
     wal_dirs = [f"{directory}/member/wal" for directory in dict.fromkeys(candidates) if directory != own]
-    found = nonempty_directories(machine_of(host), wal_dirs)
-    return found[0].removesuffix("/member/wal") if found else ""
+    return [path.removesuffix("/member/wal") for path in nonempty_directories(machine_of(host), wal_dirs)]
 
 
 def log_elsewhere(host: MemberHost) -> Obstacle | None:

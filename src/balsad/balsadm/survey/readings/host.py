@@ -67,6 +67,16 @@ class Obstacle:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MisplacedData:
+    """A member's own data, where its settings do not point. `cause` selects `evidence.data-elsewhere.CAUSE`."""
+
+    path: str
+    cause: str
+    places: str
+    """Where `data-dir` is set, or the misspelled setting that has `path`."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Restarts:
     """A serving member keeps dying. `cause` selects the text `situation.restarting.CAUSE`."""
 
@@ -163,6 +173,7 @@ class HostEvidence:
     data_dir: str = ""
     other_data_dir: str = ""
     """A directory nearby that has a member's data, if its own has none."""
+    misplaced_data: MisplacedData | None = None
     unread_files: Unknown | None = None
     """Why an attempt to read its files has failed."""
     position: DataPosition | None = None

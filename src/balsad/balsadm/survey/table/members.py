@@ -36,6 +36,7 @@ from balsad.balsadm.survey.table.member_condition import Condition
 from balsad.balsadm.survey.table.moved_hosts import address_command
 from balsad.balsadm.survey.table.rebuilds import member_entries
 from balsad.balsadm.survey.table.situation import (
+    RECOVER,
     Question,
     Situation,
     SituationId,
@@ -67,13 +68,17 @@ def corrupt_alarm(case: Case) -> Iterator[Situation]:
 
 
 def without_data(case: Case) -> Iterator[Situation]:
-    """Replace a member's unusable data with that of the others. In a tie of hashes, the operator must agree."""
+    """Replace a member's unusable data with that of the others. A tie or misplaced data needs the operator."""
     for member in case.having(Condition.WITHOUT_DATA):
         mark = member.host.wrong_keys  # left by an earlier repair whose verification of the keys has failed
         if mark is not None and mark.is_from_leader:  # that repair has been tried, and has produced this data
             yield offered(_rebuild_without(case, member), SituationId.INCOMPLETE_LOG, member.name)
         elif (divergence := case.facts.divergent.get(member.name)) and not divergence.is_outvoted:
             yield offered(RecoverMember(member.name), SituationId.DIVERGENT_TIE, member.name)
+        elif (misplaced := member.host.misplaced_data) is not None:  # a replacement would make a typo permanent
+            facts = {"variant": "misplaced", "other": misplaced.path}
+            replacement = RecoverMember(member.name).line
+            yield Situation(SituationId.WITHOUT_DATA, (member.name,), RECOVER, otherwise=replacement, facts=facts)
         else:
             yield repaired_by(RecoverMember(member.name), SituationId.WITHOUT_DATA, member.name)
 

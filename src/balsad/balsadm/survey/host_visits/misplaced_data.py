@@ -1,0 +1,68 @@
+"""Finds a member's own data in another directory than its settings name, as after a mistyped `data-dir`.
+
+Whether that data is current or an old copy, only the operator knows. Directories such as `/var/lib/etcd.bak` are not
+searched: a member must not be started on an old copy.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from balsad.balsadm.hosts.evidence import PermissionMissing, member_id_in_wal
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
+from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of
+from balsad.balsadm.output.terminal import printable
+from balsad.balsadm.survey.host_visits.data_check import DataCheck
+from balsad.balsadm.survey.host_visits.obstacles import nearby_data_dirs
+from balsad.balsadm.survey.logs.named_settings import describe_places
+from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.readings.cluster import MemberFacts
+from balsad.balsadm.survey.readings.host import DataState, HostEvidence, MisplacedData
+
+_PACKAGE_DIRS: Final = ("/var/lib/etcd/default", "/var/lib/etcd/default.etcd")
+
+
+def find_misplaced_data(
+    check: DataCheck, member: MemberFacts, installation: Installation, evidence: HostEvidence
+) -> MisplacedData | None:
+    """Search only if the member's data directory has no keys. Raises Problem."""
+    host, server = installation.host, installation.next_start
+    has_no_keys = evidence.revision is None or evidence.has_empty_store  # a failed start leaves an empty db file
+    if evidence.data not in (DataState.MISSING, DataState.DAMAGED) or not has_no_keys:
+        return None
+    if host.pod or server is None or server.settings is None:
+        return None
+    try:
+        values = server.settings.values
+    except PARSE_ERRORS:
+        return None
+
+    # A misspelled variable still has the right path.
+    named = {name: value.rstrip("/") for name, value in values.items() if value.startswith("/") and name != "wal-dir"}
+    for path in nearby_data_dirs(host, *named.values(), *_PACKAGE_DIRS):
+        if not _has_own_data(check, member, replace(host, data_dir=path, wal_dir="")):
+            continue
+        if values.get("data-dir"):
+            cause, names = "set", ["data-dir"]
+        else:
+            cause, names = "misspelled", [name for name, value in named.items() if value == path]
+        places = printable(describe_places(check.output.text, server.settings, names, server.source), keep="")
+        return MisplacedData(path=path, cause=cause if places else "unlocated", places=places)
+    return None
+
+
+def _has_own_data(check: DataCheck, member: MemberFacts, host: MemberHost) -> bool:
+    """Whether the WAL has this member's ID, and nothing that was read shows damage."""
+    if member_id_in_wal(machine_of(host), EtcdServer(name="", endpoints=(), data_dir=host.data_dir)) != member.id:
+        return False
+    if check.depth.is_thorough:
+        with suppress(HostFailed, PermissionMissing, FilesInUse, OSError):  # unread data may be intact
+            (position,) = read_positions([host])
+            judged = check.judge_files(HostEvidence(), member, position)
+            return judged.data is DataState.PRESENT and not judged.has_only_bootstrap_data
+    return True
