@@ -217,8 +217,9 @@ def _counts_as_serving(member: MemberFacts, installation: Installation) -> bool:
 
 
 def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Visit:
-    """Build the result. Beside an obstacle, a logged error about the data is dropped: its repair would not help."""
-    if evidence.obstacle is not None and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
+    """Build the result. Beside another cause, a logged error about the data is dropped: its repair would not help."""
+    has_other_cause = evidence.obstacle is not None or evidence.misplaced_data is not None
+    if has_other_cause and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
         diagnosis = replace(diagnosis, message_id="")
     is_explained = evidence.lacks_descriptors or evidence.configured_address is not None
     if is_explained and not diagnosis.is_fatal:  # its warnings are only symptoms, and their advice leads away
