@@ -39,6 +39,7 @@ def test_only_the_members_own_intact_data_is_reported(tmp_path):
     expected = MisplacedData(path=str(data), cause="misspelled", places="/env, line 1 (ETCD_DATADIR)")
     assert find(*misspelled) == expected
     assert find(*misspelled, state=DataState.DAMAGED, revision=1) == expected
+    assert find(*misspelled, state=DataState.OUTDATED, revision=1) == expected
     assert find(f"ETCD_DATA_DIR={data}/new", data / "new").places == "/env, line 1 (ETCD_DATA_DIR)"
 
     assert find(*misspelled, member_id=7) is None

@@ -33,7 +33,9 @@ def find_misplaced_data(
     """Search only if the member's data directory has no keys. Raises Problem."""
     host, server = installation.host, installation.next_start
     has_no_keys = evidence.revision is None or evidence.has_empty_store  # a failed start leaves an empty db file
-    if evidence.data not in (DataState.MISSING, DataState.DAMAGED) or not has_no_keys:
+    # In an empty directory, a member that was once replaced starts with its first ID, and exits as a removed one.
+    was_rejected = evidence.data is DataState.OUTDATED and evidence.has_empty_store and not evidence.is_running
+    if not (was_rejected or evidence.data in (DataState.MISSING, DataState.DAMAGED)) or not has_no_keys:
         return None
     if host.pod or server is None or server.settings is None:
         return None
