@@ -3,6 +3,7 @@
     the member's files, read at that moment, are     then
     contained in the data that survives              they are moved aside
     beyond it, as the confirmed plan announced       they are moved aside
+    of a learner that the operation added, removed   they are moved aside
     anything else                                    nothing is moved; resuming shows the loss and asks again
 
 It runs inside the step, and so also after an interruption. The host checks once more, immediately before the move,
@@ -17,7 +18,7 @@ from dataclasses import dataclass, replace
 from itertools import compress
 from typing import Final
 
-from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError
+from balsad.balsadm.base.journal import PLAN, Journal, OutdatedError, new_stamp
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import PlanChanged, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -178,6 +179,24 @@ class DataGate:
             if isinstance(problem, HostFailed) and placement.CHANGED not in str(problem.facts["reason"]):
                 raise
             attempt()  # a reboot or an eviction has started a member during the transfer
+
+    def place_on_empty_host(self, host: MemberHost, archive: str) -> None:
+        """The host refuses if the member has any files."""
+        supervisor_of(host).place_data(archive, self._journal.stamp, "")
+
+    def set_aside_learner(self, host: MemberHost, member_id: int | None) -> None:
+        """Stop a removed learner and move its data aside. It has only what the leader sent. Other data is refused."""
+
+        def read_own() -> DataPosition:
+            (position,) = read_positions([host])
+            if position.member_id != member_id:
+                raise Problem("host-has-other-data", member=host.name, path=host.data_dir, host=host.place)
+            return position
+
+        read_own()
+        stamp = new_stamp()
+        HostWork(host, stamp).stop_again()
+        supervisor_of(host).retire(stamp, read_own().fingerprint)
 
     def advise_merge(self, hosts: Sequence[MemberHost]) -> list[NextStep]:
         """After the operation, say how to get back the keys that only a discarded history has.

@@ -18,13 +18,11 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from balsad.balsadm.base.journal import new_stamp
 from balsad.balsadm.base.liveness import CRASH_S, Liveness
 from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.data_origin import RECORD_NAME
-from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -39,7 +37,6 @@ from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildS
 from balsad.balsadm.operations.recover.member_exchange import add_member, find_at, promote_learner, remove_member
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.operations.recover.partitions import can_test_connections
-from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.client.messages import Member
@@ -113,21 +110,16 @@ class LaterMembers:
         series = series_name(series_of(plan.former_version or leader.status.version))
         record = Path(rebuild.journal.path(RECORD_NAME)).read_bytes()
         write_empty_archive(archive, member_id, leader.cluster_id, series, record)
-        supervisor_of(host).place_data(archive, plan.stamp, "")  # only if it still has no files
+        rebuild.runtime.data_gate.place_on_empty_host(host, archive)
         return member_id
 
     def _retire_own_learner(self, host: MemberHost) -> None:
         """Move aside the data of a learner that this operation has removed. Any other data is refused."""
         if not has_data(host):
             return
-        plan, supervisor = self._rebuild.plan, supervisor_of(host)
-        (position,) = read_positions([host])
-        if position.member_id != plan.added_ids.get(host.name):
-            raise Problem("host-has-other-data", member=host.name, path=host.data_dir, host=host.place)
-        stamp = new_stamp()
-        self._rebuild.runtime.claim.restarting(host.name, outage=True)
-        HostWork(host, stamp).stop_again()
-        supervisor.retire(stamp)
+        runtime = self._rebuild.runtime
+        runtime.claim.restarting(host.name, outage=True)
+        runtime.data_gate.set_aside_learner(host, self._rebuild.plan.added_ids.get(host.name))
 
     def _withdraw(self, host: MemberHost) -> None:
         """Remove a learner that has failed, and keep its server from starting."""
