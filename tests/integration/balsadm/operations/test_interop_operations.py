@@ -34,9 +34,10 @@ from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.engine.steps import Operation
 from balsad.balsadm.operations.membership.create import CreateCluster, CreateGoal, CreatePlan
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID
+from balsad.client.lease import Leases
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
-from balsad.errors import MemberNotFoundError, RequestError
+from balsad.errors import MemberNotFoundError, NoLeaderError, RequestError
 from balsad.server.offline.db_store import open_buckets
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, operated
@@ -237,6 +238,16 @@ def test_the_refusals_of_a_removal_lead_to_a_command_that_works(cluster):
     run("member remove m3 --gone")
 
 
+def test_a_lock_is_released_although_its_second_lease_was_not_granted(single, before):
+    def lose_the_leader():
+        raise NoLeaderError
+
+    before(Leases, "keep_alive_once", lose_the_leader)
+    run("restart")
+
+    assert locks(single) == []
+
+
 def test_restored_data_has_no_lock(single):
     """The snapshot of a restart is saved under the lock."""
     snapshot, data_dir = run("restart")["result"]["backup"], single.folder / "restored"
@@ -263,7 +274,7 @@ def test_members_that_return_at_the_prompt_stop_a_rebuild(cluster, before, comma
 
     assert len(cluster.hashes()) == 1
     assert locks(cluster) == []
-    assert run("recover reset --dry-run")["result"]["plan"][1].count("localhost") == 1
+    assert " ".join(run("recover reset --dry-run")["result"]["plan"]).count("localhost") == 1
 
 
 def test_no_cluster_is_restored_on_other_hosts_while_the_old_one_serves(single, before):

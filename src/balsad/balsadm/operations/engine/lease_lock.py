@@ -34,6 +34,13 @@ class LeaseLock:
         self._cluster = cluster
         self._own_id = LOCK_ID + owner.token
         self._own_ids = [LOCK_ID + known.token for known in (owner, predecessor) if known]
+        self._unclaimed_until = 0.0
+        """If the lock was granted but the lease that claims it was not: the time until which it cannot have expired."""
+
+    @property
+    def is_unclaimed(self) -> bool:
+        """Whether an attempt has failed after it got the lock, which must then be released too."""
+        return time.time() < self._unclaimed_until
 
     def await_free(self) -> None:
         """Wait for the lock of a dead holder to expire. Raises LockedError if it is renewed."""
@@ -68,6 +75,8 @@ class LeaseLock:
         return (await client.lease.time_to_live(lease_id, timeout=self._cluster.timeout_s)).TTL
 
     async def _is_own(self, client: Client) -> bool:
+        if self.is_unclaimed:
+            return True
         return max([await self._remaining_s(client, lease_id) for lease_id in self._own_ids]) >= 0
 
     async def _await_free(self, client: Client) -> None:
@@ -87,19 +96,23 @@ class LeaseLock:
     async def _hold(self, client: Client) -> None:
         ttl_s, timeout_s = math.ceil(TIMING.lock_ttl_s), self._cluster.timeout_s
         if not await self._is_own(client):
+            requested_at = time.time()
             try:
                 await client.lease.grant(ttl_s, LOCK_ID, timeout=timeout_s)
             except LeaseExistError as error:
                 raise LockedError("cluster-locked") from error
+            self._unclaimed_until = requested_at + ttl_s
         # In this order, the lock never expires before the lease that claims it.
         for lease_id in (self._own_id, LOCK_ID):
             try:
                 await client.lease.keep_alive_once(lease_id, timeout=timeout_s)
             except LeaseNotFoundError:
                 await client.lease.grant(ttl_s, lease_id, timeout=timeout_s)
+            self._unclaimed_until = 0.0
 
     async def _release(self, client: Client) -> None:
         if await self._is_own(client):
             for lease_id in (*self._own_ids, LOCK_ID):
                 with suppress(LeaseNotFoundError):
                     await client.lease.revoke(lease_id, timeout=self._cluster.timeout_s)
+        self._unclaimed_until = 0.0

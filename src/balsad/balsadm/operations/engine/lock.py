@@ -119,7 +119,7 @@ class ClusterLock:
         """A lock that cannot be reached expires by itself."""
         on_all(self._renewers, _Renewer.stop)
         releases = [lock.expire if is_interrupted else lock.release for lock in self._hosts.values()]
-        if self._has_lease:
+        if self._has_lease or self._lease.is_unclaimed:
             releases.append(self._lease.release)
         if self._claim is not None:
             self._claim.close(has_succeeded=has_succeeded)
