@@ -13,7 +13,7 @@ import pytest
 from balsad.testing import Member
 from bench.recovery_page import LABELS
 from bench.reports.documents import Documents
-from bench.reports.published import RECOVERY_HEADLINES
+from bench.reports.published import RECOVERY_HEADLINE_GIB, RECOVERY_HEADLINES
 from tests.kit.balsadm.demo import running_demo
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -79,16 +79,24 @@ def test_the_headline_figures_are_those_of_the_performance_page() -> None:
     english, chinese = (re.findall(r"\| ([\d.]+)x( \S+)? \|", documents.part("headlines", page)) for page in PAGES)
     cpu, puts, memory, *repairs = (float(median) for median, _ in english)
 
-    def first_row(part: str, label: str) -> dict[str, float]:
-        """The first number of each cell, by the heading of its column; the first column with a heading counts."""
+    def cells_of(part: str, label: str) -> dict[str, str]:
+        """The first row with this label, by the headings of the columns; the first column with a heading counts."""
         rows = [line.strip("| ").split(" | ") for line in documents.part(part).splitlines() if line.startswith("| ")]
         cells = zip(rows[0][1:], next(row for row in rows if row[0].startswith(label))[1:], strict=True)
-        return {heading: float(re.findall(r"\d+\.?\d*", cell)[0]) for heading, cell in reversed(list(cells))}
+        return dict(reversed(list(cells)))
+
+    def numbers(cell: str) -> list[float]:
+        return [float(number) for number in re.findall(r"\d+\.?\d*", cell)]
+
+    def first_row(part: str, label: str) -> dict[str, float]:
+        return {heading: numbers(cell)[0] for heading, cell in cells_of(part, label).items()}
 
     assert english == chinese
     assert cpu == first_row("kubernetes", "CPU time")["Ratio"]
     assert puts == pytest.approx(first_row("puts", "puts per second")["Ratio, compiled"], abs=0.05)
     used = first_row("memory", "one member")
     assert memory == pytest.approx(used["Compiled"] / used["etcd"], rel=0.1)
-    rows = [first_row("recovery", f"{gib:g} GiB: {LABELS[name]}") for name, gib in RECOVERY_HEADLINES]
-    assert repairs == pytest.approx([row["Ratio"] for row in rows], abs=0.06)
+    for headline, (name, figure) in zip(repairs, RECOVERY_HEADLINES, strict=True):
+        cells = cells_of("recovery", f"{RECOVERY_HEADLINE_GIB:g} GiB: {LABELS[name]}")
+        ours, by_hand = numbers(cells[{"first_write_s": "First write, s", "service_s": "Until service, s"}[figure]])
+        assert headline == pytest.approx(ours / by_hand, rel=0.03)

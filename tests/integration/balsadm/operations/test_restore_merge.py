@@ -278,8 +278,8 @@ def test_damaged_copies_of_the_clusters_past_are_named_without_an_alarm(tmp_path
 
     printed = checked.out + checked.error
     assert checked.code == 0, printed
-    for expected in ("no-wal/member has 1 key: /jobs/", "no-wal/member/wal (", "neither/member ("):
-        assert expected in printed
+    for expected in ("no-wal/member has 1 key", "/jobs/ (1)", "no-wal/member/wal (", "neither/member ("):
+        assert expected in printed, printed
 
 
 def test_each_name_of_a_copy_works_in_diff_and_restore(tmp_path, monkeypatch):
