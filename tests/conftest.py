@@ -19,6 +19,7 @@ pytest_plugins = [
     "tests.kit.plugins.event_loops",
     "tests.kit.plugins.frozen_heap",
     "tests.kit.plugins.leaks",
+    "tests.kit.plugins.pid_namespaces",
     "tests.kit.plugins.placement",
     "tests.kit.plugins.reports",
     "tests.kit.plugins.skips",

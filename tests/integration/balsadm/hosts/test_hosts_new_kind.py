@@ -1,8 +1,8 @@
 """A new kind of host is one class and one entry in the list of supervisors."""
 
-import os
 import shlex
 import sys
+import uuid
 
 import pytest
 
@@ -62,7 +62,7 @@ class JobSupervisor(ShellSupervisor):
 def test_a_new_supervisor_is_detected_and_fulfils_the_contract(tmp_path, monkeypatch):
     monkeypatch.setattr(detection, "SUPERVISORS", (JobSupervisor, *detection.SUPERVISORS))
     monkeypatch.setattr(JobSupervisor, "directory", str(tmp_path))
-    url = f"unix://job-{os.getpid()}:0"
+    url = f"unix://job-{uuid.uuid4().hex}:0"
     (tmp_path / "etcd").write_text("import time\ntime.sleep(600)\n")
     flags = ["--name=job", f"--data-dir={tmp_path}/data", f"--initial-advertise-peer-urls={url}"]
     (tmp_path / "job").write_text(shlex.join([sys.executable, f"{tmp_path}/etcd", *flags]))

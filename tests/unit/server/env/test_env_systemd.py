@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-import os
 import socket
+import uuid
 from pathlib import Path
 
 import pytest
@@ -27,7 +27,7 @@ def test_a_socket_file(tmp_path: Path) -> None:
 
 
 def test_an_abstract_socket() -> None:
-    name = f"balsad-test-{os.getpid()}"
+    name = f"balsad-test-{uuid.uuid4().hex}"
     with receiver(f"\0{name}") as daemon:
         assert notify(environ={"NOTIFY_SOCKET": f"@{name}"})
         assert daemon.recv(100) == b"READY=1"
