@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import os
 import socket
 import ssl
 import sys
@@ -162,6 +163,7 @@ def check_operation(operator, operation, is_refused):
 
 def main():
     name, operations = sys.argv[1].split(",")
+    os.environ["BALSAD_TIMING"] += ",small_data_mib=0"  # as in a real cluster, one member starts first
     with installed_cluster(name, Path(sys.argv[2])) as cluster:
         operator = Operator(cluster)
         operator.check_cluster()

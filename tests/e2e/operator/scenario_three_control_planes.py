@@ -98,7 +98,7 @@ def emptied_after_upgrade(cluster, judge):
     assert diagnosis(cluster, third) == diagnosis(cluster, first)
     output = cluster.balsadm(third, "recover", "--from", first.name, "--yes", "-w", "json")
 
-    assert not [command for command in output["next"] if "rollback" in command.split()]
+    assert not [command for command in output.get("next", ()) if "rollback" in command.split()]
     judge.require_working()
 
 

@@ -50,9 +50,10 @@ RestartSec=10
 """
 _SSHD_UNIT = "[Service]\nRuntimeDirectory=sshd\nExecStart=/usr/sbin/sshd -D\n"
 _SSHD_CONFIG = "HostKey /root/.ssh/id_ed25519\nPasswordAuthentication no\nKexAlgorithms curve25519-sha256\n"
-# A loaded machine starts an API server slowly.
+# A loaded machine starts an API server slowly. As in a real cluster, a rebuild starts one member first.
 _BALSADM = f"""#!/bin/sh
-BALSAD_TIMING=wait_s={SLOW_S:.0f} exec {sys.executable} -c 'from balsad.balsadm.cli import main; main()' "$@"
+export BALSAD_TIMING=wait_s={SLOW_S:.0f},small_data_mib=0
+exec {sys.executable} -c 'from balsad.balsadm.cli import main; main()' "$@"
 """
 
 
