@@ -185,14 +185,35 @@ async def probe_cluster(client: Client, timeout_s: float) -> list[MemberStatus]:
     healthy = [member for member in members if member.is_healthy and not member.member.isLearner]
     if healthy and all(listed.header.member_id != member.member.ID for member in healthy):
         # The list came from a member that may have missed a membership change.
-        current = await call_endpoint(client, healthy[0].endpoint, lambda single: _list_members(single, timeout_s))
-        if _membership(current) != _membership(listed):
-            members = await probe_members(client, current.members, current.header.cluster_id, timeout_s)
-        listed = current
-    source = next((member.status for member in members if listed.header.member_id == member.member.ID), None)
+        serving = healthy[0]
+        current = await call_endpoint(client, serving.endpoint, lambda single: _list_members(single, timeout_s))
+        if len(current.members) == 1 and _is_emptied_founder(serving.status, _status_of_lister(listed, members)):
+            probe = Probe(member_id=serving.member.ID, contact=Contact.FAILED)
+            _record(serving, Probed(probe, serving.endpoint, error="it has started another cluster with its old IDs"))
+            _assign_verdicts(members)
+        else:
+            if _membership(current) != _membership(listed):
+                members = await probe_members(client, current.members, current.header.cluster_id, timeout_s)
+            listed = current
+    source = _status_of_lister(listed, members)
     for member in members:
         member.listed_at = 0 if source is None else source.raftAppliedIndex
     return members
+
+
+def _status_of_lister(listed: MemberListResponse, members: Sequence[MemberStatus]) -> StatusResponse | None:
+    """The status of the member that has returned this list."""
+    return next((member.status for member in members if listed.header.member_id == member.member.ID), None)
+
+
+def _is_emptied_founder(alone: StatusResponse | None, listing: StatusResponse | None) -> bool:
+    """Whether a server that lists only itself has fewer writes than a leaderless one that lists more members.
+
+    A member that has founded a cluster alone, as under kubeadm, gets the same IDs again when it starts without data.
+    """
+    if alone is None or listing is None:
+        return False
+    return not listing.leader and alone.header.revision < listing.header.revision
 
 
 async def _list_members(client: Client, timeout_s: float) -> MemberListResponse:
@@ -381,10 +402,7 @@ async def _with_prevailing_cluster(client: Client, endpoints: Sequence[str]) -> 
 
 
 async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mapping[str, int]) -> list[str]:
-    """Select the servers that are alone, while one with their cluster ID has more members and writes, but no leader.
-
-    A member that has founded a cluster alone, as under kubeadm, gets the same ID again when it starts without data.
-    """
+    """Compare each server that is alone with those that have its cluster ID and more members."""
     pairs = [(one, other) for one in ids for other in ids if ids[one] == ids[other] and 1 == sizes[one] < sizes[other]]
     emptied = []
     for pair in pairs:
@@ -393,8 +411,7 @@ async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mappi
             for endpoint in pair:
                 async with single_endpoint(client, endpoint) as single:
                     statuses.append(await single.maintenance.status(timeout=PROBE_TIMEOUT_S))
-            alone, survivor = statuses
-            if not survivor.leader and alone.header.revision < survivor.header.revision:
+            if _is_emptied_founder(*statuses):
                 emptied.append(pair[0])
     return emptied
 

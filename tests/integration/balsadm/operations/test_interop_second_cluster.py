@@ -89,3 +89,6 @@ def test_a_survivor_prevails_over_the_emptied_founder_that_has_its_cluster_id(tm
             return client.endpoints
 
         wait_until(lambda: cluster.loop.run(selected()) == [second.client_url], "only the survivor is asked")
+        status = balsadm("status", f"--endpoints={second.client_url}", "-w", "json").json
+        assert [member["name"] for member in status["result"]["members"]] == [first.name, second.name]
+        assert "no-leader" in {finding["id"] for finding in status["findings"]}
