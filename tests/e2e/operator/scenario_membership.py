@@ -55,6 +55,7 @@ def add(cluster: TlsCluster, *, killed: bool = False) -> None:
     with cluster.changed_files() as changed:
         run(cluster, "member", "add", cluster.name(host), "--host", host.address, killed=killed)
     assert not any(changed), changed
+    assert host.run("systemctl is-enabled etcd") == "enabled\n"
     cluster.hosts.append(host)
 
 

@@ -5,15 +5,24 @@ import pytest
 from tests.kit.installations.catalog import INSTALLATIONS, OPERATIONS, REFUSED
 from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.processes.sandbox import ROOT
-from tests.kit.processes.variants import soak_except
+from tests.kit.processes.variants import soak
+
+IN_CI = "restart --set+certs renew+recover quorum+member move"
+"""CI runs the other operations on other layouts."""
 
 
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.timeout(2500)
-@pytest.mark.parametrize("name", soak_except("debian", INSTALLATIONS))
+@pytest.mark.parametrize("name", soak(*INSTALLATIONS))
 def test_each_operation_works_or_is_refused_before_any_change(name, tmp_path):
     run_in_sandbox("tests.e2e.operator.scenario_installations", name, "+".join(OPERATIONS), tmp_path)
+
+
+@pytest.mark.slow
+@pytest.mark.long
+def test_the_operations_that_rewrite_files_work_on_debians_package(tmp_path):
+    run_in_sandbox("tests.e2e.operator.scenario_installations", "debian", IN_CI, tmp_path)
 
 
 @pytest.mark.slow

@@ -16,8 +16,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.long]
 @pytest.mark.parametrize(
     ("scenario", "layout", "server", "key_type"),
     [
-        ("unrecorded_member_is_renewed+all_expired", "guide", "3.5", "ecdsa"),
-        ("renewal_under_load", "guide", "3.5", "rsa"),
+        ("renewal_under_load+unrecorded_member_is_renewed+all_expired", "guide", "3.5", "rsa"),
         ("ca_expires_tomorrow", "kubeadm", "balsad", "ecdsa"),
     ],
 )

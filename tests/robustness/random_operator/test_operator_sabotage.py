@@ -38,6 +38,7 @@ def test_each_goal_check_notices_what_no_other_check_does(tmp_path):
 @pytest.mark.slow
 @pytest.mark.long
 @pytest.mark.timeout(1900)
+@pytest.mark.soak
 def test_one_case_of_each_kind(tmp_path):
     random = Random(SEED)
     names = "+".join(random.choice(names) for names in BY_KIND.values())

@@ -21,6 +21,7 @@ LONG = {
     "commit-old-term-by-counting",
     "forget-vote",
     "read-before-applied",
+    "read-by-believed-leadership",
     "stale-lease-read",
 }
 """They are found late, so only in the soak."""
