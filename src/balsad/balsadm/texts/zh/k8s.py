@@ -64,7 +64,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.volume-contents": "只会恢复 PVC 和卷的对象。卷中的文件不在 etcd 中，存储一旦被删除就无法找回。",
     "finding.volume-unclaimed": "不恢复卷 {about}：缺少其 PVC {claim} 时，Kubernetes 可能清除其存储。请先恢复 PVC。",
     "finding.claim-lost": "PVC {about} 将处于 Lost 状态，其 Pod 无法启动：它的卷 {volume} 已被删除或属于其他 PVC。如果被删除的卷的存储仍然存在，请随后用 `balsadm k8s undo pv NAME --at TIME` 恢复该卷；否则请重新创建 PVC。",
-    "problem.undo-when": "必须指定 --at：$ balsadm k8s undo {kind} {name} --at 2h（也可以是修订版本、时间、backup:latest）",
+    "problem.undo-when": "必须指定 --at，除非对象是命名空间，且其删除仍在 etcd 的历史或持续备份中。请指定删除之前的时刻：$ balsadm k8s undo {kind} {name} --at file:SNAPSHOT（也可以是 2h 这样的时长、修订版本、时间、backup:latest）",
     "k8s.undo-point": "对 {name} 的删除开始于修订版本 {revision} 之后。",
     "problem.k8s-empty": "KIND 和 NAME 不能为空。未做任何更改。",
     "problem.k8s-no-read": "用户 {user} 需要前缀 {prefix} 的读权限：$ {etcdctl_as_root} role grant-permission ROLE read {quoted} --prefix",
