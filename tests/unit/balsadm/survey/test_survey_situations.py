@@ -18,7 +18,7 @@ from balsad.balsadm.history.comparison import compare
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
 from balsad.balsadm.survey.readings.copies import CopyKind
-from balsad.balsadm.survey.readings.host import DataState, MisplacedData, Obstacle, Rival
+from balsad.balsadm.survey.readings.host import DataState, HostAccess, HostEvidence, MisplacedData, Obstacle, Rival
 from balsad.balsadm.survey.situations import RULES, situations
 from balsad.balsadm.survey.table.actions import KeepCurrent, RecoverMember, Reset, RestoreCopy, StartMembers, UnsetForce
 from balsad.balsadm.survey.table.best_source import ON_OTHER_CONTROL_PLANE
@@ -72,6 +72,17 @@ def test_the_servers_with_more_keys_of_their_own_are_advised_whatever_their_revi
     other = copy(CopyKind.MEMBER, "m3", revision, comparison=own_keys(9, count))
 
     assert str(situations(survey("up", "up", "stopped", copies=(other,)))[0].command) == first
+
+
+def test_each_member_whose_manifest_was_moved_gets_its_command():
+    facts = survey("up", "stopped", "stopped")
+    up, *stopped = facts.members
+    moved = [
+        replace(member, host=HostEvidence(access=HostAccess.UNCLEAR, command=f"ssh {member.name} mv"))
+        for member in stopped
+    ]
+
+    assert situations(replace(facts, members=(up, *moved)))[0].command == "ssh m2 mv; ssh m3 mv"
 
 
 def test_a_merge_is_advised_but_never_run():

@@ -119,7 +119,8 @@ def _not_examined(case: Case, members: Sequence[MemberFacts]) -> Situation:
         facts = {"installer": host.reason}  # for UNMANAGED, the name of the distribution, such as k3s
         return Situation(SituationId.UNMANAGED, names, start_commands, otherwise=data_repair, facts=facts)
     if host.access is HostAccess.UNCLEAR:  # the login works, but the member's installation was not confirmed
-        if command := host.command or start_commands:
+        remedies = [member.host.command for member in members if member.host.access is HostAccess.UNCLEAR]
+        if command := "; ".join(dict.fromkeys(filter(None, remedies))) or start_commands:
             return Situation(SituationId.UNCLEAR, names, command, otherwise=data_repair)
         return Situation(SituationId.UNCLEAR_START, names, data_repair)
     return _without_access(case, members)

@@ -180,7 +180,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.pod": "If its data is damaged or lost: {command}",
     "situation.unmanaged": "¶If etcd is only stopped on {members}, start it through {installer}:",
     "otherwise.unmanaged": "If its data is damaged or lost, this prints that product's own procedure: {command}",
-    "situation.unclear": "¶If the data of {members} is intact, try this first:",
+    "situation.unclear": "¶Unless you know that the data of {members} is damaged, try this first, and then run balsadm recover again:",
     "otherwise.unclear": "If its data is damaged or lost: {command}",
     "situation.unclear-start": "If the data of {members} is intact, start etcd there as you did before; that loses no write. ¶Only if the data is damaged or lost:",
     "situation.changed-key": "¶If you have replaced the host of {members}, accept its new key, then run balsadm again:",

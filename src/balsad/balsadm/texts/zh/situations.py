@@ -180,7 +180,7 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.pod": "如果其数据已损坏或丢失：{command}",
     "situation.unmanaged": "¶如果 {members} 上的 etcd 只是停止了，请通过 {installer} 启动：",
     "otherwise.unmanaged": "如果其数据已损坏或丢失，以下命令会给出该产品自己的处理步骤：{command}",
-    "situation.unclear": "¶如果 {members} 的数据完好，请先尝试：",
+    "situation.unclear": "¶除非已知 {members} 的数据已损坏，否则请先尝试以下命令，然后再次运行 balsadm recover：",
     "otherwise.unclear": "如果其数据已损坏或丢失：{command}",
     "situation.unclear-start": "如果 {members} 的数据完好，请按原来的方式启动 etcd，这不会丢失写入。¶仅当数据已损坏或丢失时：",
     "situation.changed-key": "¶如果你更换了 {members} 的主机，请接受它的新密钥，然后再次运行 balsadm：",
