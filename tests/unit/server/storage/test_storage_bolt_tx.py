@@ -15,6 +15,7 @@ from balsad.server.storage.bolt import FILL_APPEND, FILL_DEFAULT, Database, Writ
 from balsad.server.storage.bolt.db import empty_database
 from balsad.server.storage.bolt.meta import Meta, encode_meta
 from balsad.server.storage.bolt.page import BUCKET_HEADER, FREELIST, HEADER, encode_leaf, key_at, used_size
+from balsad.server.storage.bolt.tree import View
 from tests.kit.checkers.bolt_history import leaf_ids
 
 DISK = RealDisk()
@@ -340,3 +341,14 @@ def test_read_only_access_takes_no_lock_and_changes_nothing(tmp_path: Path) -> N
     assert (tmp_path / "db").read_bytes() == before
     with pytest.raises(StorageError, match="open: no such file or directory"):
         Database.open(DISK, str(tmp_path / "missing"), read_only=True)
+
+
+def test_a_page_that_was_cut_off_is_reported_as_a_truncation(tmp_path: Path) -> None:
+    """balsadm reads a member's file through a view, without the check of its size."""
+    database = grown_file(tmp_path / "db")
+    page_id, meta = max(leaf_ids(database.view, b"b")), database.view.meta
+    database.close()
+    view = View("db", meta, (tmp_path / "db").read_bytes()[: page_id * 4096 + 100])
+
+    with pytest.raises(CorruptDatabaseError, match="truncated file"):
+        view.page(page_id)

@@ -134,8 +134,10 @@ class View:
         size = self.page_size
         offset = page_id * size
         page = self.mapping[offset : offset + size]
-        if page_id < 2 or page_id >= self.high_water or len(page) < size:
+        if page_id < 2 or page_id >= self.high_water:
             raise self.broken(page_id, f"a page from 2 to {self.high_water - 1}", f"a reference to page {page_id}")
+        if len(page) < size:
+            raise self.broken(page_id, "a whole page", "the end of a truncated file")
         header: tuple[int, int, int, int] = HEADER.unpack_from(page)
         stored_id, flags, count, overflow = header
         if stored_id != page_id or (flags != LEAF and flags != BRANCH):
