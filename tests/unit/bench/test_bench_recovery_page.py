@@ -32,14 +32,14 @@ def test_every_row_shows_its_median_its_range_and_its_version() -> None:
 
 
 def test_a_partial_run_replaces_only_its_rows() -> None:
-    results = [result("member"), result("backup", gib=1) | {"build": "compiled, in pods"}]
+    results = [result("member"), result("restore-backup")]
 
     before, after = (
         "".join(files.texts.values()).splitlines() for files in (Documents(), recovery_page.render(results))
     )
 
     changed = [new.split(" | ")[0] for old, new in zip(before, after, strict=True) if old != new]
-    assert changed == ["| 0.6 GiB: `recover member`", "| 1 GiB, in pods: `backup run`"]
+    assert changed == ["| 0.6 GiB: `recover member`", "| 0.6 GiB: `restore` from a backup"]
 
 
 def test_a_row_from_several_commits_is_refused() -> None:
