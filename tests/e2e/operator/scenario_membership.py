@@ -55,7 +55,6 @@ def add(cluster: TlsCluster, *, killed: bool = False) -> None:
     with cluster.changed_files() as changed:
         run(cluster, "member", "add", cluster.name(host), "--host", host.address, killed=killed)
     assert not any(changed), changed
-    assert host.run("systemctl is-enabled etcd") == "enabled\n"
     cluster.hosts.append(host)
 
 
@@ -98,8 +97,11 @@ def grow_and_shrink_killed(cluster: TlsCluster) -> None:
 
 def add_and_remove(cluster: TlsCluster) -> None:
     """A single member is replaced by one on another host."""
+    install = "printf '\\n[Install]\\nWantedBy=multi-user.target\\n' >> $(systemctl show -P FragmentPath etcd)"
+    cluster.hosts[0].run(f"{install} && systemctl enable etcd")
     with cluster.load():
         add(cluster)
+        assert cluster.hosts[1].run("systemctl is-enabled etcd", check=False) == "enabled\n"
         remove(cluster, cluster.hosts[0])
     assert_settled(cluster)
 
