@@ -20,6 +20,7 @@ from typing import Any
 
 import pytest
 
+from balsad.balsadm.hosts import stored_copies
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError
@@ -289,6 +290,7 @@ def operated(
     cluster = Hosts(folder, programs_of(kind)[:size], flags, ssh)
     monkeypatch.setenv("BALSAD_CONFIG", str(cluster.config))
     monkeypatch.setenv("BALSAD_STATE_DIR", str(cluster.state))
+    monkeypatch.setattr(stored_copies, "TEMPORARY_DIRECTORIES", ())  # this machine's may have any snapshot
     try:
         for host in cluster.hosts:
             host.start()
