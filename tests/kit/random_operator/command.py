@@ -20,6 +20,7 @@ from unittest.mock import patch
 
 from balsad.balsadm.base.journal import END, PLAN, Journal
 from balsad.balsadm.cli.app import run
+from balsad.balsadm.hosts import stored_copies
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.printer import Output
@@ -147,6 +148,7 @@ def _main(workstation, arguments, pipe, out_path, log_path, path):
     if workstation.has_thread_hosts:
         clock.follow()
         os.environ["LC_ALL"] = "C"  # or each program on a host would load a locale
+        stored_copies.TEMPORARY_DIRECTORIES = ("/srv/tmp",)  # /tmp is this machine's, and may have any snapshot
         shortcuts.use_small_wal_segments()
         shortcuts.run_restore_tests_in_process()
     if workstation.clock_offset_s:

@@ -13,7 +13,6 @@ import sys
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from balsad.balsadm.hosts import stored_copies
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6, LEVEL_3_7
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from tests.kit.certs.pki import Pki, key_pem
@@ -301,7 +300,6 @@ def prepare_sandbox(directory):
     for path in OWN_DIRECTORIES:
         os.makedirs(path, exist_ok=True)
     Path(FSTAB).touch()
-    stored_copies.TEMPORARY_DIRECTORIES = ("/srv/tmp",)  # /tmp is this machine's, and may have any snapshot
     shortcuts.use_small_wal_segments()
     shortcuts.reduce_idle_work()
     report_thread_start_times()
