@@ -7,8 +7,8 @@ from tests.kit.installations.cluster import run_in_sandbox
 from tests.kit.processes.sandbox import ROOT
 from tests.kit.processes.variants import soak
 
-IN_CI = "restart --set+certs renew+recover quorum+member move"
-"""CI runs the other operations on other layouts."""
+IN_CI = "restart --set+certs renew+recover quorum+upgrade+member move"
+"""CI runs the other operations on other layouts. Only this test upgrades a package, and etcd 3.4."""
 
 
 @pytest.mark.slow
