@@ -91,7 +91,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.revisions-at-most": "Lost writes: {member} has writes that the source lacks, from revision {first_revision} up to at most {last_revision}. This range is an upper bound. They remain only in its old data.",
     "loss.revisions-at-least": "Lost writes: {member} has at least revisions {first_revision} to {last_revision}, which the source lacks. Its log could not be read, and may have more. They remain only in its old data.",
     "loss.history": "Lost writes: the data of {member} has another history than the data that is kept. Any keys (up to about revision {last_revision}), leases, users and roles that only it has are not merged, and remain only in its old data.",
-    "loss.uncompared": "The data of {members:and} could not be compared with the data that is kept. That costs more writes only if a reinstallation, a restore or --force-new-cluster has separated them.",
+    "loss.uncompared": "The data of {members:and} could not be compared with the data that is kept. If a reinstallation, a restore or --force-new-cluster has separated them, more writes are lost.",
     "finding.starts-newer-series": "{about} will start as etcd {found}, but the cluster's version was {version}. This is an upgrade without the checks of `balsadm upgrade`. To avoid it, install etcd {version} on {host} first.",
     "finding.runs-newer-series": "{about} now runs etcd {found}, but the cluster's version was {version}. If that is not intended, check which program it starts.",
     "loss.serving": "{members:and} still {members:serves|serve}: writes until the stop can be lost too.",

@@ -91,7 +91,7 @@ TEXTS: Final[dict[str, str]] = {
     "loss.revisions-at-most": "将丢失写入：{member} 有不在数据源中的写入，从修订版本 {first_revision} 起，最多到 {last_revision}。该范围是上限。它们只保留在该成员的旧数据里。",
     "loss.revisions-at-least": "将丢失写入：{member} 至少有修订版本 {first_revision} 至 {last_revision} 不在数据源中。其日志无法读取，可能还有更多写入。它们只保留在该成员的旧数据里。",
     "loss.history": "将丢失写入：{member} 的数据与保留的数据历史不同。它独有的键（约截至修订版本 {last_revision}）、租约、用户和角色不会合并，只保留在该成员的旧数据里。",
-    "loss.uncompared": "无法将 {members} 的数据与保留的数据比较。只有当两者之间集群被重新安装、恢复过，或使用过 --force-new-cluster 时，才会丢失更多写入。",
+    "loss.uncompared": "无法将 {members} 的数据与保留的数据比较。如果两者之间集群被重新安装、恢复过，或使用过 --force-new-cluster，还会丢失更多写入。",
     "finding.starts-newer-series": "{about} 将以 etcd {found} 启动，而集群原来的版本是 {version}。这是一次未经 `balsadm upgrade` 检查的升级。如需避免，请先在 {host} 上安装 etcd {version}。",
     "finding.runs-newer-series": "{about} 现在运行 etcd {found}，而集群原来的版本是 {version}。如果这不是预期的结果，请检查它启动的是哪个程序。",
     "loss.serving": "{members:and} 仍在提供服务：停止之前的写入也可能丢失。",
