@@ -213,9 +213,14 @@ def test_the_wal_sync_process_dies(tmp_path: Path) -> None:
         os.kill(helpers[0], signal.SIGSTOP)  # so that it dies while it is waited for
         with ThreadPoolExecutor(1) as pool:
             puts = pool.submit(put_until_refused, client, 3)
-            wait_until(lambda: member.metric("etcd_server_proposals_pending"), "a put waits for the helper")
+            # A helper that dies before it is asked to sync is replaced. The member asks in the callback that writes the
+            # entry, so it has asked once it responds to a later request.
+            (segment,) = (data / "member" / "wal").glob("*.wal")
+            wait_until(lambda: b"fault0000" in segment.read_bytes(), "the put is written to the WAL")
+            assert member.metric("etcd_server_proposals_pending") == 1
             os.kill(helpers[0], signal.SIGKILL)
-            _, code = puts.result()
+            acknowledged, code = puts.result()
+        assert acknowledged == 0
         assert code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
         assert member.process.wait(END_S) == 1
         assert "the process that syncs the log is gone" in last_words(member)
