@@ -221,6 +221,11 @@ def check_time(folder: Path, writes: list[Write], at: int, last_stored: int = 0)
         last_stored_at = max(write.at for write in writes if write.revision <= last_stored or not last_stored)
         assert at > last_stored_at - TIME_TOLERANCE_MS / 1000, done.error
         return
+    if done.code and done.json["findings"][0]["id"] == "users-uncertain":
+        # The users never change here, so they may be unknown only before the first full backup.
+        backups = balsadm("-w", "json", "backup", "list").json["result"]["backups"]
+        assert text <= min(backup["taken"] for backup in backups), done.error
+        return
     if done.code:
         # It is before the first full backup, or the archiver was catching up.
         assert done.json["findings"][0]["id"] in ("moment-before", "no-chain", "time-not-recorded"), done.error
