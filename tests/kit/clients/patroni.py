@@ -46,7 +46,18 @@ def _postgres_programs() -> Path:
     servers = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"))
     if not servers or not all(map(importlib.util.find_spec, ("patroni", "psycopg", "etcd"))):
         pytest.skip("needs PostgreSQL and Patroni: see the release soak in CONTRIBUTING.md")
+    if os.geteuid() == 0 and not _can_run_python(pwd.getpwnam("nobody")):
+        pytest.skip(f"Patroni runs as nobody, who cannot run {sys.executable}: see the release soak in CONTRIBUTING.md")
     return servers[-1].parent
+
+
+def _can_run_python(account: pwd.struct_passwd) -> bool:
+    command = [sys.executable, "-c", "import patroni"]
+    try:
+        done = subprocess.run(command, cwd="/", user=account.pw_uid, group=account.pw_gid, extra_groups=[], check=False)
+    except PermissionError:
+        return False
+    return done.returncode == 0
 
 
 def enable_passwords(endpoint: str) -> tuple[str, str]:
