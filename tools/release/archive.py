@@ -1,6 +1,6 @@
 """The archive: the commands, with a bundled Python. The archive of balsadm has only that command.
 
-balsad-0.6.0-linux-amd64/
+balsad-0.7.0-linux-amd64/
     etcd etcdctl etcdutl balsadm       packaging/archive/launcher.c
     README.md LICENSE systemd/ monitoring/ licenses/
     share/                             balsadm's man page and shell completion
