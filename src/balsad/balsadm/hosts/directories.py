@@ -10,7 +10,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
-PATHS: Final = load_script(__name__, "paths.sh") + load_script(__name__, "mounts.sh")
+PERSIST: Final = load_script(__name__, "persist.sh")
+PATHS: Final = PERSIST + load_script(__name__, "paths.sh") + load_script(__name__, "mounts.sh")
 _SCRIPT: Final = PATHS + load_script(__name__, "directories.sh")
 
 

@@ -1,5 +1,5 @@
-# shellcheck shell=sh disable=SC2174
-# Paths that may not exist yet.
+# shellcheck shell=sh
+# Paths that may not exist yet. Needs persist.sh.
 
 # Sets $resolved to the place of a path, also behind a link whose target is missing, and $nearest to the part of it
 # that exists. Fails for a loop of links.
@@ -22,10 +22,11 @@ resolve_path() {
 make_private() {
     resolve_path "$1" || { echo "$1 is a loop of links" >&2; exit 1; }
     if [ -d "$1" ]; then return; fi
-    (umask 022; mkdir -m 700 -p "$resolved") || return
+    (umask 022; make_directory "$resolved" 700) || return
     # Under SELinux, it has inherited its parent's label. Only the new directories are relabelled.
     if command -v restorecon > /dev/null; then
         missing=${missing#/}
         restorecon -R "${nearest%/}/${missing%%/*}" 2> /dev/null || :
+        persist "$resolved"
     fi
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=sh disable=SC2154,SC2174
 # Puts new data in place, and moves old data aside.
-# Needs paths.sh, mounts.sh, data_lock.sh, $stamp and the member's variables.
+# Needs persist.sh, paths.sh, mounts.sh, data_lock.sh, $stamp and the member's variables.
 
 set -eu
 
@@ -133,6 +133,7 @@ require_placeable() {
     if [ -n "$obstacle" ]; then echo "cannot put new data in place; check the $obstacle" >&2; exit 1; fi
 }
 
+# Not synced: the caller first puts something in its place, because a member that boots without it starts from nothing.
 move_aside() {
     if [ -L "$data/member" ] && [ "$member" != "$data/member" ]; then ln -sfn "$aside" "$data/member.$stamp"; fi
     if [ -f "$member" ] && grep -q ' is in no cluster now' "$member"; then rm "$member"; fi  # see retire_data
@@ -147,6 +148,7 @@ place() {
     if [ -e "$2.$stamp" ]; then old=$2.started.$stamp; else old=$2.$stamp; fi
     if [ -e "$2" ]; then mv "$2" "$old"; fi
     mv "$1" "$2"
+    persist "$1" "$2"
 }
 
 # For `snap` and `wal`: if the old one is a link, the new one is written beside its target and gets the same link.
@@ -157,12 +159,14 @@ stage_linked() {
     rm -rf "$target.new"
     mv "$new/$1" "$target.new"
     cp -a "$previous/$1" "$new/$1"
+    persist -r "$target.new"
 }
 place_linked() {
     if [ ! -L "$new/$1" ]; then return; fi
     target=$(readlink -f "$new/$1")
     place "$target.new" "$target"
     ln -sfn "$target.$stamp" "$aside/$1"
+    persist "$aside/$1"
 }
 
 # An archive without a db names one that staging.sh has received, and the size of its log.
@@ -217,19 +221,23 @@ place_data() {
             if [ -z "${runs_as_member:-}" ]; then chown "$(owner_of "$new")" "${wal%/*}/"; fi
         fi
         cp -a "$new/wal" "$wal.new"
+        persist -r "$wal.new"
         rm -r "$new/wal"
     fi
-    sync
+    persist -r "$new"
     if [ ! -e "$aside" ]; then
         if is_open; then echo "etcd was started on $data meanwhile" >&2; exit 1; fi
         require_unchanged
         move_aside
     fi
     if is_vacant; then rm "$member"; fi
+    # The renames on another disk must not survive a power cut without this one.
+    if [ -n "$wal" ] || [ -L "$new/snap" ] || [ -L "$new/wal" ]; then persist "$aside" "$member"; fi
     place_linked snap
     place_linked wal
     if [ -n "$wal" ]; then place "$wal.new" "$wal"; fi
     place "$new" "$member"
+    persist "$member" "$data/member"
     exec 9>&-
 }
 
@@ -237,11 +245,18 @@ retire_data() {
     require_mounted "$data" "$wal"
     make_private "$data"
     # A file replaces the member directory, so that an etcd started here cannot serve the old data.
-    if [ ! -e "$aside" ] && [ -e "$data/member" ]; then require_unchanged; move_aside; fi
-    if [ ! -e "$data/member" ]; then
-        echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$data/member"
+    if [ ! -e "$data/member" ] || [ ! -e "$aside" ]; then
+        if [ -e "$data/member" ]; then require_unchanged; fi
+        resolve_path "$member"
+        blocker=$resolved
+        echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$blocker.notice"
+        persist "$blocker.notice"
+        if [ -e "$data/member" ]; then move_aside; fi
+        mv "$blocker.notice" "$blocker"
+        persist "$blocker" "$aside"
     fi
     if [ -d "$wal" ] && [ ! -e "$wal.$stamp" ]; then mv "$wal" "$wal.$stamp"; fi
+    persist "$data/member" "$wal"
 }
 
 # SIZE. The directory is beside the data, where there is disk space. A connection that breaks ends the input too.
@@ -257,6 +272,7 @@ receive_data() {
     place_data
     cd /
     rm -rf "$work"
+    persist "$work"
 }
 
 is_placed() { if [ -e "$aside" ] && [ ! -e "$new" ]; then echo yes; fi; }
