@@ -527,7 +527,7 @@ class Archiver:
     ) -> None:
         """In a thread: the blocking checks of the active archiver."""
         catalog, own = attempt.catalog, attempt.history.timelines[-1].timeline.id
-        heartbeats, polls, pause_s = Heartbeats(store, self._timings.heartbeat_s), count(), 0.0
+        heartbeats, polls, pause_s = Heartbeats(store, self._timings), count(), 0.0
         pulsing = Pulsing(store, self._timings, self._emit)
         clock_s = time.monotonic() + self._timings.clock_check_s
         while not is_done.wait(pause_s):
@@ -542,7 +542,7 @@ class Archiver:
                     outbox, watcher = active
                     if outbox.error is None:
                         pulsing.poll(now_s, watcher.observer.last, outbox.stored)
-                    heartbeats.poll(now_s, watcher.observer.last, outbox.stored)
+                    heartbeats.poll(now_s, watcher.observer.last, outbox.stored, has_leases=watcher.lister.has_leases)
                 if next(polls) % IDLE_POLLS:
                     continue
                 store.check_elected()

@@ -25,6 +25,7 @@ class LeaseLister:
     """Keeps lists until a segment takes them. Of a run of equal lists, it keeps the first and the last."""
 
     def __init__(self, now_ms: Callable[[], int], timeout_s: float) -> None:
+        self.has_leases = False
         self._now_ms = now_ms
         self._timeout_s = timeout_s
         self._pending: deque[LeaseList] = deque(maxlen=_PENDING_MAX)
@@ -61,6 +62,7 @@ class LeaseLister:
 
     async def _read(self, member: Client, revision: int) -> LeaseList | None:
         response = await member.lease.list(timeout=self._timeout_s)
+        self.has_leases = bool(response.leases)
         time_ms, deadline_s = self._now_ms(), member.loop.time() + _LOOKUP_S
         if len(response.leases) > LISTED_LEASES_MAX:
             self._pause(member, _PAUSE_S * len(response.leases) / LISTED_LEASES_MAX)

@@ -144,24 +144,33 @@ class Pulsing:
 class Heartbeats:
     """Shows the standbys that an archiver runs, and keeps a recent observation in the target.
 
-    That observation lets an idle period be restored after the cluster is lost.
+    That observation lets an idle period be restored after the cluster is lost. Renewing a lease is no change, so it
+    also shows how long the services of a quiet registry have lived.
     """
 
-    def __init__(self, store: ChangeStore, interval_s: float) -> None:
+    def __init__(self, store: ChangeStore, timings: Timings) -> None:
         self._store = store
-        self._interval_s = interval_s
+        self._interval_s = timings.heartbeat_s
+        self._leases_seen_s = timings.leases_seen_s
+        self._written_s = 0.0
         self._due_s = 0.0
         self._count = 0
         self._is_repeatable = True
         self._polled: Observation | None = None
         self._written: list[Observation] = []
 
-    def poll(self, now_s: float, observation: Observation | None, stored_revision: int) -> None:
+    def poll(self, now_s: float, observation: Observation | None, stored_revision: int, *, has_leases: bool) -> None:
         """`observation` is the archiver's latest. Raises Problem, ReplacedError."""
-        has_lost_cluster, self._polled = observation == self._polled, observation
+        previous, self._polled = self._polled, observation
         is_due = now_s >= self._due_s
-        if observation is not None and observation not in self._written and (is_due or has_lost_cluster):
-            self._write(observation, stored_revision)
+        if observation is not None and observation not in self._written:
+            has_lost_cluster = observation == previous
+            is_idle = previous is not None and previous.revision == observation.revision
+            # A target that refuses deletes would collect these records.
+            is_aging = has_leases and self._is_repeatable and now_s >= self._written_s + self._leases_seen_s
+            if is_due or has_lost_cluster or (is_idle and is_aging):
+                self._write(observation, stored_revision)
+                self._written_s = now_s
         if is_due and self._is_repeatable:
             self._is_repeatable = self._store.send_heartbeat(self._count + 1)
             self._count += 1

@@ -33,6 +33,8 @@ class Timings:
     """How long a standby waits for a change to be stored, in addition to two of the active archiver's segments."""
     pulse_s: float = 30.0
     """The time between two pulses while the cluster is idle."""
+    leases_seen_s: float = 15.0
+    """How often an idle cluster with leases is recorded. A restore leaves out those that may have run out since."""
     record_s: float = 60.0
     """How often a guard publishes its record."""
     unmerged_s: float = 4 * 3600.0

@@ -106,7 +106,7 @@ class Watcher:
         self._index = anchor.index
         self._builder = SegmentBuilder(anchor.revision + 1, complete_ms)
         self._leases = LeaseLookup(self._timings.request_s)
-        self._lister = LeaseLister(hooks.now_ms, self._timings.request_s)
+        self.lister = LeaseLister(hooks.now_ms, self._timings.request_s)
         self._endpoint = ""
         self._progress_s = self._loop.time()
         self._silence_s = self._timings.silence_s
@@ -299,7 +299,7 @@ class Watcher:
     def _cut(self) -> None:
         if (delay := self._builder.delay) is not None and delay.since_ms < self._anchor_ms < delay.time_ms:
             delay = replace(delay, since_ms=self._anchor_ms)  # Earlier times are in the stored segments.
-        lists = self._lister.take(self._builder.next_revision - 1) if self._builder.size else []
+        lists = self.lister.take(self._builder.next_revision - 1) if self._builder.size else []
         done = self._builder.cut(self._leases.ttls, self._term, lists)
         if done is not None:
             done = done[0], done[1], replace(done[2], index=self._index)
@@ -346,7 +346,7 @@ class Watcher:
             self._is_observing = False
 
     async def _list_leases(self, member: Client) -> None:
-        await self._lister.poll(member, self._builder.next_revision - 1, self._is_same_history)
+        await self.lister.poll(member, self._builder.next_revision - 1, self._is_same_history)
 
     async def _read_index(self, member: Client) -> None:
         with suppress(RequestError):
