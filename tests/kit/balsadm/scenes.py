@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from balsad.balsadm.cli.diagnosis.health_report import state_headline
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.history.comparison import compare
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes, advice_after_rebuild
 from balsad.balsadm.operations.recover.rebuild_outcome import closing_sentences
 from balsad.balsadm.survey.judgement import judge
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
@@ -118,6 +119,10 @@ def member_done(name):
 def rebuild_steps(ids="stage-all stop-all place-all compare-all", members="m1, m2, m3"):
     hosts, founding = members.replace("m", "10.0.0."), "m1" if "join-all" in ids else members
     return steps(ids, member="m1", members=founding, others="m2, m3", hosts=hosts, paths=DATA_DIR)
+
+
+def restart_advice(*, has_gone_back):
+    return advice_after_rebuild(ControlPlanes(), has_gone_back=has_gone_back)
 
 
 def rebuild_done(name=UNNAMED, member_count=3):

@@ -10,8 +10,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.balsadm.history import FileState, LiveState, Version, differences
-from balsad.balsadm.history.rollback import plan_rollback, write_steps
+from balsad.balsadm.history import FileState, LiveState, Version
+from balsad.balsadm.history.verified_state import verified
+from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions
+from balsad.balsadm.operations.rollback import Rollback
 from balsad.client import Client
 from balsad.testing import Member
 from tests.kit.tiers import examples
@@ -37,6 +39,10 @@ async def write(client: Client, prefix: bytes, key: bytes, value: bytes | None) 
     if value is None:
         return (await client.kv.delete(prefix + key)).header.revision
     return (await client.kv.put(prefix + key, value)).header.revision
+
+
+async def no_quota(_member: object) -> int:
+    return 0
 
 
 def after(state: Keys, key: bytes, value: bytes | None) -> Keys:
@@ -70,10 +76,11 @@ def test_a_rollback_restores_each_key_or_reports_it(
             revision = await write(client, prefix, key, value)
             states.append((revision, after(states[-1][1] if states else {}, key, value)))
         revision, wanted = states[chosen % len(states)]
-        old, now = await LiveState.at(client, prefix, revision), await LiveState.at(client, prefix)
+        old = await LiveState.at(client, prefix, revision)
         assert await content(old, prefix) == wanted
 
-        plan = await plan_rollback(differences(old, now, prefix), without_lease=False)
+        selection = Rollback(client, await verified(old), prefix, is_prefix=True)
+        plan = await OldKeys.plan(client, selection, WriteOptions(txn_ops=txn_ops), no_quota)
         present = states[-1][1]
         touched = set()
         for key, value in meanwhile:
@@ -81,10 +88,11 @@ def test_a_rollback_restores_each_key_or_reports_it(
                 touched.add(prefix + key)
             await write(client, prefix, key, value)
             present = after(present, key, value)
-        conflicts = await write_steps(client, plan.steps, txn_ops)
+        await plan.write()
 
-        planned = {step.key for step in plan.steps}
-        reborn = {step.key for step in plan.missing if step.key.removeprefix(prefix) not in present}
+        conflicts, planned = plan.outcome.changed, {*plan.missing, *plan.changed, *plan.deleted}
+        assert plan.outcome.written == planned - set(conflicts)
+        reborn = {key for key in plan.missing if key.removeprefix(prefix) not in present}
         assert set(conflicts) == (planned & touched) - reborn
         untouched = set(conflicts) | (touched - planned)
         expected = {key: value for key, value in wanted.items() if prefix + key not in untouched}

@@ -59,6 +59,7 @@ def commands() -> list[Command]:
             "history KEY|PREFIX",
             "keys.history:history",
             point("at"),
+            switch("prefix"),
             number("limit", 20),
             *restore_point_flags(),
             changes=False,

@@ -11,7 +11,8 @@
     changes.py        the differences between two states
     comparison.py     which of two copies has which keys; `key_sets.py` reads them, `key_groups.py` describes them
     rollback.py       the writes that undo differences; `key_writer.py` sends them, guarded by revisions
-    lease_rule.py     which keys with leases may go back in time
+    verified_state.py `VerifiedState`: a state that may be written to a cluster, and its time
+    lease_rule.py     which keys with leases may go back in time; `bulk_deletions.py` finds the unreleased ones
     usage.py          space by prefix; `descent.py` finds the prefix that is responsible
     copies.py         copies of keys that a command is about to delete
     objects.py        Kubernetes objects by key; `kinds.py` resolves the names of their kinds

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 import os
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
-from typing import Final
+from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.history.data_dir import refuse_running
@@ -28,6 +28,7 @@ from balsad.server.offline.errors import OpsError
 from balsad.server.storage import StorageError, schema
 from balsad.server.storage.schema import encode_revision
 
+T = TypeVar("T")
 _REVISION_BYTES: Final = 17
 
 
@@ -40,10 +41,15 @@ class FileState:
     def __init__(self, path: str, revision: int = 0) -> None:
         """Raises Problem, for a file of another kind or a revision that it does not have."""
         self.source = os.path.abspath(path)
+        self.name = self.source
+        """What messages call it."""
         self.defect: Problem | None = None
         """Why the state may be read, but not written to a cluster."""
         self.time_s: float | None = None
         """When the cluster had this state, at the latest; None if that is not known."""
+        self.offload: Callable[[Callable[[], Any]], Awaitable[Any]] | None = None
+        """Runs the queries, which take seconds, for a caller whose event loop must not block. One at a time."""
+        self._is_verified = False
         self._path = db_path(path)
         with ExitStack() as files, reading(self._path):
             self._plain_path = files.enter_context(opened_snapshot(self._path))
@@ -77,8 +83,20 @@ class FileState:
 
         if self.defect is not None:
             raise self.defect
-        check_hash(self._plain_path, self.source, code=REFUSED)
-        verify_source(self._plain_path, self.source)
+        if not self._is_verified:
+            check_hash(self._plain_path, self.name, code=REFUSED)
+            verify_source(self._plain_path, self.name)
+            self._is_verified = True
+
+    def earlier(self, revision: int) -> FileState:
+        """Open another revision of the same source. Raises Problem."""
+        state = FileState(self.source, revision)
+        state.name, state.defect, state.time_s, state.offload = self.name, self.defect, self.time_s, self.offload
+        return state
+
+    async def run(self, query: Callable[[], T]) -> T:
+        result: T = query() if self.offload is None else await self.offload(query)
+        return result
 
     @property
     def compacted(self) -> int:
@@ -86,6 +104,15 @@ class FileState:
         return compacted_revision(self._view)
 
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
+        return await self.run(lambda: self._keys(prefix))
+
+    async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
+        return await self.run(lambda: self._load(keys))
+
+    async def history(self, key: bytes, limit: int) -> list[Version]:
+        return await self.run(lambda: self._history(key, limit))
+
+    def _keys(self, prefix: bytes) -> dict[bytes, int]:
         if prefix == self._prefix:
             return self._mains
         self._mains, self._subs, self._prefix = {}, {}, None
@@ -103,16 +130,16 @@ class FileState:
         self._mains, self._subs, self._prefix = {key: mains[key] for key in sorted(mains)}, subs, prefix
         return self._mains
 
-    async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
+    def _load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
         if not keys:
             return {}
         if self._prefix is None or not all(key.startswith(self._prefix) for key in keys):
-            await self.keys(common_start(keys))
+            self._keys(common_start(keys))
         mains, subs = self._mains, self._subs
         with reading(self._path):
             return {key: self._read(encode_revision(mains[key], subs.get(key, 0))) for key in keys if key in mains}
 
-    async def history(self, key: bytes, limit: int) -> list[Version]:
+    def _history(self, key: bytes, limit: int) -> list[Version]:
         with reading(self._path):
             rows = [row for found, row in self._pass(key, whole=True) if found == key]
         # A compaction may temporarily leave rows that are no longer readable.

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
-from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.history.state import printable, shown_key
 from balsad.balsadm.texts import Note
 
 _FIRST_SEGMENT: Final = re.compile(r".[^/]*/|.[^:._|#-]*[:._|#-]", re.DOTALL)
@@ -62,7 +62,7 @@ def group_keys(keys: Iterable[bytes]) -> list[tuple[str, int]]:
             break
         del counts[largest]
         counts.update(parts)
-    return [(_printable(prefix), count) for prefix, count in counts.most_common()]
+    return [(printable(prefix[:_NAME_CHARS_MAX]), count) for prefix, count in counts.most_common()]
 
 
 def describe_keys(keys: Iterable[bytes]) -> str:
@@ -101,7 +101,3 @@ def _prefix_of(key: str) -> str:
             return f"{ROOT}/{directory}/"
     segment = _FIRST_SEGMENT.match(key)
     return segment[0] if segment else key
-
-
-def _printable(prefix: str) -> str:
-    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in prefix[:_NAME_CHARS_MAX])

@@ -1,14 +1,17 @@
 """Which keys with leases may go back in time. It is pure.
 
 Such a key says that a process is alive and holds something. A Patroni node that finds its name in `leader` promotes its
-database without an election, however far it lags. So, for a key that had a lease:
+database without an election, however far it lags. But a process notices only the loss of its lease, never that of its
+key: a service whose registration is left out stays unregistered. So, for a key that had a lease:
 
-    the cluster has the key now with the same lease     SAME_HOLDER    it goes back
-    the cluster has it now with another lease           OTHER_HOLDER   it is left out
-    without renewal, its lease would have run out       RUN_OUT        it is left out
-    its lease is longer, as for sessions or caches      OUTLASTS       it goes back, and the plan says so
+    the cluster has it with the same lease and create revision    SAME_HOLDER    it goes back
+    the cluster has it with another lease or create revision      OTHER_HOLDER   it is left out
+    its lease lives, and it was deleted with those of others      NOT_RELEASED   it goes back, and the plan says so
+    without renewal, its lease would have run out                 RUN_OUT        it is left out
+    its lease is longer, as for sessions or caches                OUTLASTS       it goes back, and the plan says so
 
-Nothing tells a released lock with a long lease from a key that was deleted by mistake, so such a lock returns too.
+The create revision is a key's place in the queue of an election or a mutex. No process releases the locks of others,
+so one request that deletes the keys of several leases is a mistake. Nothing tells any other mistake from a release.
 A key that has a lease only now also has an OTHER_HOLDER: a running cluster keeps it.
 """
 
@@ -16,15 +19,23 @@ from __future__ import annotations
 
 import time
 from enum import Enum, auto
-from typing import Final
+from typing import Final, NamedTuple
+
+from balsad.client.messages import KeyValue
 
 UNDATED_AGE_S: Final = 60.0
 """The least age of a state whose time is not recorded. The usual locks have leases of up to a minute."""
 
 
+class Holder(NamedTuple):
+    lease: int
+    create_revision: int
+
+
 class LeaseVerdict(Enum):
     SAME_HOLDER = auto()
     OTHER_HOLDER = auto()
+    NOT_RELEASED = auto()
     RUN_OUT = auto()
     OUTLASTS = auto()
 
@@ -32,28 +43,40 @@ class LeaseVerdict(Enum):
     def is_left_out(self) -> bool:
         return self in (LeaseVerdict.OTHER_HOLDER, LeaseVerdict.RUN_OUT)
 
+    @property
+    def is_returning(self) -> bool:
+        """Whether the key goes back to a holder that has lost it."""
+        return self in (LeaseVerdict.NOT_RELEASED, LeaseVerdict.OUTLASTS)
 
-def judge_lease(old_lease: int, present_lease: int | None, *, ttl_s: int | None, age_s: float) -> LeaseVerdict:
-    """Judge a key that had `old_lease` in a state that is `age_s` old.
 
-    `old_lease` is 0 if that state lacks the key or has it without a lease; the cluster then has it with one.
-    `present_lease` is None if the cluster lacks the key, has it without a lease, or cannot be read.
+def holder_of(kv: KeyValue | None) -> Holder | None:
+    """None for a key that is absent or has no lease."""
+    return Holder(kv.lease, kv.create_revision) if kv is not None and kv.lease else None
+
+
+def judge_lease(
+    old: Holder | None, present: Holder | None, *, ttl_s: int | None, age_s: float, is_deleted_by_mistake: bool = False
+) -> LeaseVerdict:
+    """Judge a key that had the holder `old` in a state that is `age_s` old.
+
+    `present` is also None if the cluster cannot be read.
     `ttl_s` is the time that the old lease was granted for; None if that lease does not exist.
+    `is_deleted_by_mistake`: the old lease lives, and one request has deleted the key with a key of another lease.
     """
-    if present_lease == old_lease:
-        return LeaseVerdict.SAME_HOLDER
-    if present_lease is not None:
-        return LeaseVerdict.OTHER_HOLDER
-    if ttl_s is None or ttl_s <= age_s:
+    if present is not None:
+        return LeaseVerdict.SAME_HOLDER if present == old else LeaseVerdict.OTHER_HOLDER
+    if ttl_s is None:
         return LeaseVerdict.RUN_OUT
-    return LeaseVerdict.OUTLASTS
+    if is_deleted_by_mistake:
+        return LeaseVerdict.NOT_RELEASED
+    return LeaseVerdict.RUN_OUT if ttl_s <= age_s else LeaseVerdict.OUTLASTS
 
 
-def age_since(time_s: float) -> float:
-    """The age of a state with a recorded time."""
-    return max(0.0, time.time() - time_s)
+def age_since(time_s: float | None) -> float:
+    """The age of a state that was last known to be current at this time; None if that is not recorded."""
+    return UNDATED_AGE_S if time_s is None else max(0.0, time.time() - time_s)
 
 
-def age_of_file(modified_s: float) -> float:
-    """The least age of a file's state. Copying a file renews its time, so the state may be much older."""
-    return max(UNDATED_AGE_S, age_since(modified_s))
+def time_of_file(modified_s: float) -> float:
+    """The latest time of a file's state. Copying a file renews its time, so the state may be much older."""
+    return min(modified_s, time.time() - UNDATED_AGE_S)

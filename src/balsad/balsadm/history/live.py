@@ -57,6 +57,12 @@ class LiveState:
                 raise Problem("compacted", code=USAGE, revision=revision, first=first) from error
         return cls(client, revision or now)
 
+    def through(self, client: Client) -> LiveState:
+        """The same state, read with another client."""
+        state = LiveState(client, self.revision)
+        state.time_s = self.time_s
+        return state
+
     async def keys(self, prefix: bytes) -> dict[bytes, int]:
         start, end = prefix or b"\0", prefix_end(prefix) if prefix else b"\0"
         found: dict[bytes, int] = {}

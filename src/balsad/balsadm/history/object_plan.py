@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.history.kinds import DEFINITIONS
@@ -15,7 +15,7 @@ from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.object_layout import CLAIMS, NAMESPACES, STATEFULSETS, VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import Need, PlannedObject, find_stranded
 from balsad.balsadm.history.objects import ROOT, below, likely_directory
-from balsad.balsadm.history.owner_kinds import can_look_up_built_in, can_look_up_custom, is_built_in
+from balsad.balsadm.history.owner_kinds import Lookup, is_built_in, look_up_built_in, look_up_custom
 from balsad.balsadm.history.state import State
 from balsad.balsadm.k8s import find_stored
 from balsad.balsadm.k8s.links import Definition, Links, Owner, read_links
@@ -34,6 +34,8 @@ class ObjectPlan:
     """Those that are neither deleted nor replaced, each with a claim or volume that would be lost with it."""
     unchecked_count: int
     """The number of objects whose owners are encrypted, or may not be read."""
+    unserved: Mapping[bytes, Owner] = field(default_factory=dict)
+    """Those that are written without any owner, and that Kubernetes deletes once it serves this owner's kind."""
 
     @property
     def is_partial(self) -> bool:
@@ -100,6 +102,7 @@ class ObjectPlanner:
         self._links: dict[bytes, Links | None] = {}
         self._deleted: set[bytes] = set()
         self._unchecked: set[bytes] = set()
+        self._unserved: dict[bytes, Owner] = {}
         self._live: dict[bytes, tuple[int, Links | None] | None] = {}
         self._group_directories: dict[bytes, list[str]] = {}
         self._definition_keys: dict[bytes, set[bytes]] = {}
@@ -145,6 +148,7 @@ class ObjectPlanner:
             stranded=stranded,
             claim_owners=claim_owners,
             unchecked_count=len(self._unchecked & objects.keys()),
+            unserved={key: owner for key, owner in self._unserved.items() if key in objects},
         )
 
     async def _needs(self, obj: PlannedObject) -> list[Need]:
@@ -172,20 +176,25 @@ class ObjectPlanner:
             candidates += [replace(await self._locate(other, owner.uid), is_owner=True) for other in keys]
         if met := [need for need in candidates if need.is_met]:
             return met
-        is_collected = all([await self._can_look_up(key, owner) for owner in owners])
-        return candidates[:1] if is_collected else []
+        lookups = [await self._look_up(key, owner) for owner in owners]
+        if Lookup.IMPOSSIBLE in lookups:
+            return []
+        if Lookup.NOT_SERVED in lookups:
+            self._unserved[key] = owners[lookups.index(Lookup.NOT_SERVED)]
+            return []
+        return candidates[:1]
 
-    async def _can_look_up(self, key: bytes, owner: Owner) -> bool:
-        """Whether the garbage collector can find out that this owner of an object is missing."""
+    async def _look_up(self, key: bytes, owner: Owner) -> Lookup:
         from_namespace = bool(self._layout.place(key)[0])
         if is_built_in(owner):
-            return can_look_up_built_in(owner, from_namespace=from_namespace)
+            return look_up_built_in(owner, from_namespace=from_namespace)
         definitions = await self._definitions_of(key, owner.group)
         if not definitions:
             # A newer Kubernetes may serve the group by itself. Without an API server, nothing shows what is served.
             is_registered = await self._read(self._api_service(key, owner)) is not None
-            return is_registered or not await has_api_server(self._client, self._layout.root_of(key))
-        return can_look_up_custom(owner, definitions, from_namespace=from_namespace)
+            if is_registered or not await has_api_server(self._client, self._layout.root_of(key)):
+                return Lookup.POSSIBLE
+        return look_up_custom(owner, definitions, from_namespace=from_namespace)
 
     async def _definitions_of(self, key: bytes, group: str) -> list[Definition | None]:
         """The definitions of a group, as they will be after the writes."""

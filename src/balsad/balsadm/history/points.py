@@ -54,13 +54,12 @@ from balsad.balsadm.history.sources import (
     BackupSource,
     Sources,
     advising,
-    age_of_path,
-    age_of_point,
     from_backups,
     names_source,
     report_log_beside,
     request_for,
     snapshot_file,
+    time_of_path,
 )
 from balsad.balsadm.history.state import Deletion, merge_deletions
 from balsad.balsadm.history.target_choice import report_target
@@ -121,9 +120,9 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
             readable_key = about or b"\0"
     is_resolved = False
 
-    def live_state(revision: int) -> State:
+    def live_state(revision: int, time_s: float) -> State:
         state = session.call(LiveState.at(session.client, about, revision))
-        state.time_s = at.timestamp()
+        state.time_s = time_s
         return state
 
     def read(source: BackupSource, own: Request) -> State:
@@ -134,7 +133,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
         if readable_key and point.stored is source.history.current and source.is_continued():
             with suppress(Compacted):
                 record_delivery(sources.output, source.history, point)
-                return live_state(point.revision)  # This needs no download.
+                return live_state(point.revision, source.last_current_s(point, own))  # This needs no download.
         return _stored_state(files, source, own)
 
     try:
@@ -145,7 +144,7 @@ def _at_time(files: ExitStack, sources: Sources, when: str, about: bytes) -> Sta
             raise
         sources.output.add_note("past.moment", time=_local(at), revision=revision)
         sources.output.result["delivered"] = {"revision": revision, "evidence": "kubernetes-lease"}
-        return live_state(revision)
+        return live_state(revision, at.timestamp())
 
 
 def _resolve_time(source: BackupSource, request: Request, at: datetime) -> ExactPoint:
@@ -212,7 +211,7 @@ def _file(files: ExitStack, sources: Sources, when: str) -> State:
                 if isinstance(problem, DoesNotRestore):
                     path = files.enter_context(readable_part(path))
     state = files.enter_context(closing(FileState(path, revision)))
-    state.defect, state.time_s = defect, time.time() - age_of_path(given_path)
+    state.name, state.defect, state.time_s = given_path, defect, time_of_path(given_path)
     return state
 
 
@@ -223,6 +222,17 @@ def _backup_state(files: ExitStack, sources: Sources, name: str, revision: int) 
     targets = load_targets(sources.backups, name, scope=RESTORABLE)
     request = replace(request_for(sources, name), revision=revision, needs_users=False)
     return from_backups(sources, targets, request, partial(_stored_state, files))
+
+
+def time_of_stored(sources: Sources, name: str, revision: int) -> float:
+    """The time that `backup:NAME@REVISION` gets when it is opened, without fetching it. Raises Problem."""
+
+    def read(source: BackupSource, request: Request) -> float:
+        point = source.resolve(request)
+        return source.last_current_s(replace(point, time_ms=source.time_of(point)), request)
+
+    request = replace(request_for(sources, name), revision=revision, needs_users=False)
+    return from_backups(sources, load_targets(sources.backups, name, scope=RESTORABLE), request, read)
 
 
 def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> State:
@@ -236,7 +246,7 @@ def _stored_state(files: ExitStack, source: BackupSource, request: Request) -> S
     record_delivery(source.sources.output, source.history, point)
     report_choice(source.sources.output, source.history, request, point)
     state = files.enter_context(closing(FileState(path, 0 if point.revision == base.revision else point.revision)))
-    state.time_s = time.time() - age_of_point(point, request)
+    state.name, state.time_s = name, source.last_current_s(point, request)
     return state
 
 

@@ -5,16 +5,12 @@ Create revisions, versions and expired leases are not restored.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterable, Container, Sequence
+from collections.abc import AsyncIterable, Container
 from dataclasses import dataclass, field
 
 from balsad.balsadm.history.changes import Difference
-from balsad.balsadm.history.key_writer import KeyWrite as KeyWrite
-from balsad.balsadm.history.key_writer import KeyWriter, batches
-from balsad.balsadm.history.live import CALL_S as CALL_S
-from balsad.balsadm.history.live import TXN_OPS
-from balsad.client import Client, delete_request, put_request
-from balsad.errors import PermissionDeniedError
+from balsad.balsadm.history.key_writer import KeyWrite
+from balsad.client import delete_request, put_request
 
 
 @dataclass(slots=True)
@@ -63,25 +59,3 @@ async def plan_rollback(found: AsyncIterable[Difference], *, without_lease: bool
             plan.stripped.append(one.key)
         plan.puts.append(KeyWrite(one.key, guard, put_request(one.key, one.old.value, lease=lease)))
     return plan
-
-
-async def live_leases(client: Client) -> frozenset[int]:
-    """The ids of all leases; none for a user who may not ask."""
-    try:
-        found = await client.lease.list(timeout=CALL_S)
-    except PermissionDeniedError:
-        return frozenset()
-    return frozenset(lease.ID for lease in found.leases)
-
-
-async def write_steps(client: Client, steps: Sequence[KeyWrite], txn_ops: int = TXN_OPS) -> list[bytes]:
-    """Write the steps, at most `txn_ops` per transaction. Returns the keys that were changed concurrently."""
-    writer, conflicts = KeyWriter(client), list[bytes]()
-    for batch in batches(steps, txn_ops):
-        conflicts += await writer.write(batch)
-    return conflicts
-
-
-async def write_singly(client: Client, steps: Sequence[KeyWrite]) -> list[bytes]:
-    """Like `write_steps`, but with a revision for each key, as Kubernetes' watchers need it."""
-    return await KeyWriter(client).write_singly(steps)

@@ -21,9 +21,10 @@ from balsad.balsadm.backup.configuration.settings import BackupSettings
 from balsad.balsadm.backup.formats.observations import Observation
 from balsad.balsadm.backup.formats.segment import Moment, Segment
 from balsad.balsadm.backup.formats.timeline import DIVERGED
-from balsad.balsadm.backup.formats.times import time_of_revision
+from balsad.balsadm.backup.formats.times import Reached, time_of_revision
 from balsad.balsadm.backup.members.continuity import compare_cluster, has_diverged
 from balsad.balsadm.backup.members.member_http import MemberHttp
+from balsad.balsadm.backup.restore_points.by_time import last_seen_ms
 from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     ExactPoint,
@@ -41,8 +42,8 @@ from balsad.balsadm.base.times import parse_past_time
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_beside, member_dir
-from balsad.balsadm.history.file import db_path, reading
-from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_of_file, age_since
+from balsad.balsadm.history.file import FileState, db_path, reading
+from balsad.balsadm.history.lease_rule import time_of_file
 from balsad.balsadm.history.reporting import describe_point, record_request, report_point, time_text
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, local_file
@@ -218,6 +219,13 @@ class BackupSource:
             return moment.time_ms if moment else 0
         return 0
 
+    def last_current_s(self, point: RestorePoint, request: Request) -> float:
+        """When the cluster is last known to have had the state of a point. It may have been idle since a write."""
+        base = point.chain.base
+        reached_ms = point.time_ms or (base.time_ms if base.revision == point.revision else 0)
+        seen_ms = last_seen_ms(self.history, point.stored, Reached(point.revision, reached_ms))
+        return max(request.time_ms or 0, reached_ms, seen_ms) / 1000 or time_of_file(base.time_ms / 1000)
+
     @contextmanager
     def built(self, request: Request) -> Iterator[tuple[ExactPoint, str]]:
         """The restore point of a request and its db file, which exists until the block ends. Raises Problem, Refusal.
@@ -348,8 +356,14 @@ class OpenedSource:
     """Of the file, or of the full backup that it was built from."""
     description: str
     point: ExactPoint | None = None
-    age_s: float = UNDATED_AGE_S
-    """How old its state is, at least."""
+    time_s: float | None = None
+    """When its state was current, at the latest; None if that is not known."""
+
+    def open_state(self) -> FileState:
+        """Raises Problem."""
+        state = FileState(self.path)
+        state.name, state.time_s = self.name, self.time_s
+        return state
 
 
 @contextmanager
@@ -376,28 +390,19 @@ def opened_source(sources: Sources, name: str, when: str = "", *, needs_users: b
     elif stored is not None:
         sources.output.result["backup"] = stored.url
         with local_file(stored, sources.output) as file, _checked_file(sources, file) as path:
-            yield OpenedSource(path, stored.url, stored.url, age_s=age_of_file(stored.item.modified or time.time()))
+            yield OpenedSource(path, stored.url, stored.url, time_s=time_of_file(stored.item.modified or time.time()))
     elif member_dir(name) is not None:
         with db_of_data_dir(name) as path:
-            yield OpenedSource(path, name, name, age_s=age_of_path(name))
+            yield OpenedSource(path, name, name, time_s=time_of_path(name))
     else:
         with _checked_file(sources, name) as path:
-            yield OpenedSource(path, name, name, age_s=age_of_path(name))
+            yield OpenedSource(path, name, name, time_s=time_of_path(name))
 
 
-def age_of_path(path: str) -> float:
-    """How old the state of a file or a data dir is, at least. Raises OSError."""
+def time_of_path(path: str) -> float:
+    """The latest time of the state of a file or a data dir. Raises OSError."""
     files = Path(member).glob("*/*") if (member := member_dir(path)) is not None else [Path(path)]
-    return age_of_file(max((file.stat().st_mtime for file in files if file.exists()), default=time.time()))
-
-
-def age_of_point(point: RestorePoint, request: Request) -> float:
-    """The time since the cluster is last known to have had the state of a restore point."""
-    base = point.chain.base
-    time_ms = request.time_ms or max(point.time_ms, base.time_ms if base.revision == point.revision else 0)
-    if time_ms:
-        return age_since(time_ms / 1000)
-    return max(UNDATED_AGE_S, age_since(base.time_ms / 1000))
+    return time_of_file(max((file.stat().st_mtime for file in files if file.exists()), default=time.time()))
 
 
 def stored_snapshot(backups: BackupSettings, given: str) -> StoredSnapshot | None:
@@ -474,4 +479,4 @@ def _restore_point(sources: Sources, name: str, when: str, *, needs_users: bool)
             description = output.text("restore.source-target", source=description, url=redact(source.history.url))
         for url in targets.problems if point.evidence is Evidence.END else ():
             description = output.text("restore.source-unread", source=description, url=url)
-        yield OpenedSource(path, point.chain.base.name, description, point, age_of_point(point, own))
+        yield OpenedSource(path, point.chain.base.name, description, point, source.last_current_s(point, own))

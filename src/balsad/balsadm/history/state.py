@@ -55,8 +55,11 @@ def is_prefix(name: bytes) -> bool:
 
 def shown_key(key: bytes) -> str:
     """A key as printable text."""
-    text = key.decode(errors="backslashreplace")
-    return text if text.isprintable() else text.encode("unicode_escape").decode()
+    return printable(key.decode(errors="backslashreplace"))
+
+
+def printable(text: str) -> str:
+    return text if text.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
 
 
 def common_start(keys: Sequence[bytes]) -> bytes:

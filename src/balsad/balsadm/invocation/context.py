@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand
+from balsad.balsadm.base.next_command import READ_BACKUPS, NextCommand, balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, ConsentMissing, Problem
 from balsad.balsadm.cluster.session import FAILURES, KUBERNETES_FLAGS, ClusterSession, given_flags
 from balsad.balsadm.output.printer import Output, RecordingOutput
@@ -188,6 +188,18 @@ class Context:
     def as_typed(self, name: str) -> list[str]:
         """`given`, for a command that is printed."""
         return [f"--{name}"] if self.requested.get(name) is True else self.given(name)
+
+    @property
+    def own_flags(self) -> list[str]:
+        """The names of the given flags, without --yes and those that all commands have."""
+        return sorted(self.requested.keys() - {*self.command.root.persistent_flags.flags, "yes"})
+
+    def repeated(self, *arguments: str) -> NextCommand:
+        """This command with its `own_flags`, and with more arguments."""
+        flags = [word for name in self.own_flags for word in self.as_typed(name)]
+        if any(argument.startswith("-") for argument in self.args):
+            return balsadm(self.name, *flags, *arguments, "--", *self.args)
+        return balsadm(self.name, *self.args, *flags, *arguments)
 
     @contextmanager
     def reporting(self) -> Iterator[None]:

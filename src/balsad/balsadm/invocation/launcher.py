@@ -10,7 +10,6 @@ from functools import partial
 from typing import TypeAlias
 
 from balsad.balsadm.base.journal import refuse_second
-from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.base.timing import TIMING
@@ -53,10 +52,8 @@ class Launcher:
         context.session.needs_one_cluster = True
         context.announce_cluster()
         refuse_for_pods(context)
-        common = {*context.command.root.persistent_flags.flags, "yes"}
-        given = sorted(context.requested.keys() - common)
-        flags = [word for name in given for word in context.as_typed(name)]
-        context.output.retry_command = balsadm(context.name, *context.args, *flags)
+        given = context.own_flags
+        context.output.retry_command = context.repeated()
         decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
         # Journals keep a flag's first name, so that the command resumes the operation under any alias of the flag.
         values = {flag.former_name or flag.name: context.requested[flag.name] for flag in decisive}

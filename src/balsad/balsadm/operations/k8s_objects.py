@@ -11,11 +11,12 @@ from typing import Any, Final
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history import LiveState, State
+from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.history.objects import (
     Object,
     is_kind,
 )
-from balsad.balsadm.history.rollback import CALL_S, KeyWrite, write_singly
 from balsad.balsadm.k8s import (
     How,
     UnreadableValueError,
@@ -118,9 +119,8 @@ def write_objects(
     seen = {kv.key: kv for kv in kvs}
     left, changed = list(kvs), set[bytes]()
     for _ in range(_TRIES):
-        conflicts = session.call(
-            write_singly(session.client, [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left])
-        )
+        steps = [KeyWrite(kv.key, kv.mod_revision, change(kv)) for kv in left]
+        conflicts = session.call(KeyWriter(session.client).write_singly(steps))
         if not conflicts:
             return changed
         state = session.call(LiveState.at(session.client, conflicts[0]))

@@ -8,7 +8,9 @@ from balsad.balsadm.history import Difference, FileState, LiveState, State, diff
 from balsad.balsadm.history.changes import PART_KEYS
 from balsad.balsadm.history.object_layout import EVENTS, STATEFULSETS, ObjectLayout
 from balsad.balsadm.history.object_plan import ClaimIndex
+from balsad.balsadm.history.objects import below
 from balsad.balsadm.history.state import common_start
+from balsad.balsadm.history.verified_state import VerifiedState
 from balsad.balsadm.k8s import UnreadableValueError
 from balsad.balsadm.k8s.links import read_links
 from balsad.balsadm.operations.k8s_objects import read_metadata, without_foreign_finalizers
@@ -20,8 +22,8 @@ from balsad.client.messages import KeyValue
 class Undo(PagedSelection):
     """The objects that are missing or only terminating, but not those that were changed or recreated."""
 
-    def __init__(self, client: Client, old: State, keys: Sequence[bytes], layout: ObjectLayout) -> None:
-        super().__init__(old, b"", layout)
+    def __init__(self, client: Client, source: VerifiedState, keys: Sequence[bytes], layout: ObjectLayout) -> None:
+        super().__init__(source, b"", layout)
         self.existing: list[bytes] = []
         """The objects that stay as they are. Events are not among them: controllers keep counting those up."""
         self._client = client
@@ -62,6 +64,25 @@ async def missing_claims(client: Client, old: State, layout: ObjectLayout, key: 
     claims = await ClaimIndex(old, layout).claims_of(key, links)
     present = await (await LiveState.at(client, key)).load([key, *claims])
     return [] if key in present else [claim for claim in claims if claim not in present]
+
+
+async def missing_dependents(client: Client, old: State, layout: ObjectLayout, owners: Sequence[bytes]) -> list[bytes]:
+    """The objects that these ones owned, directly or not, and that the cluster lacks. Encrypted ones show no owner."""
+    root = below(layout.roots[0])
+    present = await (await LiveState.at(client, root)).keys(root)
+    absent = [key for key in await old.keys(root) if key not in present and not layout.is_maintained(key)]
+    keys = sorted({*owners, *absent})
+    uids, dependents = dict[bytes, str | None](), dict[str | None, list[bytes]]()
+    for start in range(0, len(keys), PART_KEYS):
+        for key, kv in (await old.load(keys[start : start + PART_KEYS])).items():
+            if links := read_links(kv.value):
+                uids[key] = links.uid
+                for owner in links.owners:
+                    dependents.setdefault(owner.uid, []).append(key)
+    found = list(owners)
+    for key in found:  # it grows meanwhile
+        found += dependents.pop(uids.get(key), ())
+    return sorted(set(found).difference(owners))
 
 
 def _is_deletion(change: Difference) -> bool:

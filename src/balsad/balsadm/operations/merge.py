@@ -12,7 +12,7 @@ from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history import Difference, FileState, LiveState
+from balsad.balsadm.history import Difference, LiveState
 from balsad.balsadm.history.comparison import Comparison, KeySet, compare, pack_entry
 from balsad.balsadm.history.deletion_log import DeletionLog
 from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
@@ -22,6 +22,7 @@ from balsad.balsadm.history.merge import plan_merge
 from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
 from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.objects import is_being_deleted
+from balsad.balsadm.history.verified_state import VerifiedState
 from balsad.balsadm.operations.k8s_objects import load_pages
 from balsad.balsadm.operations.old_keys import PagedSelection
 from balsad.client import Client, put_request
@@ -49,9 +50,11 @@ async def _compare_histories(client: Client, ours: KeySet, theirs: KeySet) -> Co
 class Merge(PagedSelection):
     """The keys of one verified db file that the cluster lacks. Creating it compares the two, and raises Problem."""
 
-    def __init__(self, session: ClusterSession, copy: FileState, name: str, prefix: bytes, way_out: Advice) -> None:
+    def __init__(
+        self, session: ClusterSession, source: VerifiedState, name: str, prefix: bytes, way_out: Advice
+    ) -> None:
         """`way_out` is the command for a copy that cannot be merged."""
-        self._session = session
+        self._session, copy = session, source.state
         self.copy_keys = theirs = read_file_keys(copy.source)
         ours = session.call(read_live_keys(session.client))
         if ours.leases is None:  # they show an interrupted merge, so a refusal to list them is an error here
@@ -59,7 +62,7 @@ class Merge(PagedSelection):
         self.comparison = comparison = session.call(_compare_histories(session.client, ours, theirs))
         if comparison.common is None:
             raise Problem("merge-unrelated", code=REFUSED, name=name, command=way_out).suggest(way_out)
-        super().__init__(copy, prefix, ObjectLayout.of(theirs))
+        super().__init__(source, prefix, ObjectLayout.of(theirs))
         own = [key for key in comparison.theirs.own if key.startswith(prefix)]
         self._log = DeletionLog(session.client, (key for key in own if key not in ours.entries), comparison.common)
         session.call(self._log.catch_up())
@@ -80,20 +83,26 @@ class Merge(PagedSelection):
     async def differences(self) -> AsyncIterator[Difference]:
         keys, start, limit = list(self.plan.guards), 0, FIRST_PAGE_KEYS
         while page := list((await self.old.load(keys[start : start + limit])).values()):
-            for kv in page:
-                yield self._difference(kv)
+            for change in await self._against_cluster(page):
+                yield change
             start, limit = start + limit, next_page_keys(limit, page, PAGE_KEYS_MAX)
 
     async def read_again(self, keys: Sequence[bytes]) -> AsyncIterator[Difference]:
         """It leaves out the keys that clients have created and deleted since the plan."""
         await self._log.catch_up()
-        for kv in (await self.old.load(keys)).values():
-            if kv.key not in self._log.deleted:
-                yield self._difference(kv)
+        page = await self.old.load([key for key in keys if key not in self._log.deleted])
+        for change in await self._against_cluster(list(page.values())):
+            yield change
 
-    def _difference(self, kv: KeyValue) -> Difference:
-        guard = self.plan.guards[kv.key]
-        return Difference(kv.key, kv, KeyValue(key=kv.key, mod_revision=guard) if guard else None)
+    async def _against_cluster(self, page: Sequence[KeyValue]) -> list[Difference]:
+        """Each present key has its holder, and the revision that was compared: a later write must fail its guard."""
+        guards = self.plan.guards
+        present = {kv.key: KeyValue(key=kv.key) for kv in page if guards[kv.key]}
+        if present:
+            present |= await (await LiveState.at(self._session.client, b"")).load(list(present))
+        for key, kv in present.items():
+            kv.mod_revision = guards[key]
+        return [Difference(kv.key, kv, present.get(kv.key)) for kv in page]
 
     async def before_writing(self) -> None:
         await self.old.keys(self.prefix)  # the plan has listed other prefixes

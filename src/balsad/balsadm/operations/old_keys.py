@@ -1,7 +1,7 @@
 """`OldKeys`: the one path by which old keys return to a running cluster.
 
-`rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`,
-and show the values that this object has:
+`rollback`, `restore --prefix`, `restore --merge`, `k8s undo` and the web UI only choose the keys, with a `Selection`
+from a `VerifiedState`, and show the values that this object has:
 
     plan    leases             no key is taken from its present holder       history/lease_check.py
             owners and claims  no object that Kubernetes would delete        history/object_plan.py
@@ -18,44 +18,54 @@ from __future__ import annotations
 
 import codecs
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.history import Difference, FileState, LiveState, State
+from balsad.balsadm.history import Difference, LiveState
+from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
 from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
 from balsad.balsadm.history.lease_check import LeaseCheck
-from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, age_since
+from balsad.balsadm.history.lease_rule import Holder, age_since
 from balsad.balsadm.history.live import TXN_OPS
 from balsad.balsadm.history.object_layout import EVENTS, VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.object_writer import ObjectWriter
-from balsad.balsadm.history.rollback import Plan, live_leases, plan_rollback
-from balsad.balsadm.history.state import common_start, shown_key
+from balsad.balsadm.history.rollback import Plan, plan_rollback
+from balsad.balsadm.history.state import common_start, printable, shown_key
+from balsad.balsadm.history.verified_state import VerifiedState
+from balsad.balsadm.k8s.links import Owner
 from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
 from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader
 from balsad.client import Client
 
 _PAGE_KEYS: Final = 4 * TXN_OPS
 _PAGE_BYTES: Final = 4 * TXN_BYTES
+_OWNERS_NAMED_MAX: Final = 3
 
 
 class Selection(ABC):
     """The keys that a command wants back from the state `old`. Their values are read once, and held in memory."""
 
-    def __init__(self, old: State, prefix: bytes) -> None:
+    def __init__(self, source: VerifiedState, prefix: bytes) -> None:
         """All keys begin with `prefix`."""
-        self.old = old
+        self.old = source.state
+        self.time_s = source.time_s
         self.prefix = prefix
         self.is_termination_explained = False
         """Whether the command has already said that its object was terminating, with a better command."""
 
     @abstractmethod
     def differences(self) -> AsyncIterator[Difference]:
-        """Each key as it should be again, and as the cluster has it."""
+        """Each key as it should be again, and as the cluster has it, with its lease."""
+
+    async def deleted_by_mistake(self, client: Client, absent: Mapping[bytes, Holder]) -> Set[bytes]:
+        """Those of its absent keys that one request has deleted together with a key of another lease."""
+        return await deleted_in_bulk(client, absent, self.old.revision, self.prefix)
 
     async def before_writing(self) -> None:  # noqa: B027
         """Prepare for the first write."""
@@ -70,8 +80,8 @@ class Selection(ABC):
 class PagedSelection(Selection):
     """A selection of any size that deletes nothing. Its values are read for the plan, and again for the writes."""
 
-    def __init__(self, old: State, prefix: bytes, layout: ObjectLayout) -> None:
-        super().__init__(old, prefix)
+    def __init__(self, source: VerifiedState, prefix: bytes, layout: ObjectLayout) -> None:
+        super().__init__(source, prefix)
         self.layout = layout
 
     @abstractmethod
@@ -115,9 +125,7 @@ class OldKeys:
 
     objects: ObjectPlan
 
-    def __init__(
-        self, client: Client, selection: Selection, options: WriteOptions, quota: QuotaCheck, leases: frozenset[int]
-    ) -> None:
+    def __init__(self, client: Client, selection: Selection, options: WriteOptions, quota: QuotaCheck) -> None:
         self.missing: list[bytes] = []
         self.changed: list[bytes] = []
         self.deleted: list[bytes] = []
@@ -125,14 +133,19 @@ class OldKeys:
         """The keys that are left out because their lease is gone."""
         self.warnings: list[Finding] = []
         """About what is written. `left_out` has the findings about what is not."""
-        self.leases = LeaseCheck(client, () if options.without_lease else leases, _age_s(selection.old))
+        self.leases = LeaseCheck(
+            client,
+            age_since(selection.time_s),
+            partial(selection.deleted_by_mistake, client),
+            strips_leases=options.without_lease,
+            permits_all=options.restores_leases,
+        )
         self._writer = KeyWriter(client)
         self.outcome = self._writer.outcome
         self._client = client
         self._selection = selection
         self._options = options
         self._quota = quota
-        self._live_leases = leases
         self._held_steps: dict[bytes, KeyWrite] = {}
         """All writes, unless the selection is paged."""
         self._sizes: dict[bytes, int] = {}
@@ -148,7 +161,7 @@ class OldKeys:
     ) -> OldKeys:
         """Read and check everything. It refuses if the keys do not fit."""
         quota = QuotaCheck(client, read_quota, needs_history=isinstance(selection.old, LiveState))
-        keys = cls(client, selection, options, quota, await live_leases(client))
+        keys = cls(client, selection, options, quota)
         await keys._plan()
         return keys
 
@@ -175,6 +188,7 @@ class OldKeys:
         self.warnings = await self._quota.require_room(self._put_sizes(), is_dry_run=self._options.is_dry_run)
         self.warnings += await checks.findings(self.objects, of_terminating=not selection.is_termination_explained)
         self.warnings += self._lease_warnings()
+        self.warnings += _unserved_findings(self.objects.unserved)
 
     def _lease_warnings(self) -> Iterator[Finding]:
         if keys := self._possible_locks(self.leases.returning):
@@ -197,9 +211,8 @@ class OldKeys:
             yield steps
 
     async def _writes_of(self, changes: AsyncIterable[Difference]) -> Plan:
-        if not self._options.restores_leases:
-            changes = self.leases.permitted(changes)
-        return await plan_rollback(changes, without_lease=self._options.without_lease, leases=self._live_leases)
+        permitted = self.leases.permitted(changes)
+        return await plan_rollback(permitted, without_lease=self._options.without_lease, leases=self.leases.live)
 
     def _list(self, plan: Plan) -> list[KeyWrite]:
         """Add the keys to the lists that are shown, and return their writes."""
@@ -245,6 +258,9 @@ class OldKeys:
             if keys:
                 facts = {"count": len(keys), "keys": name_keys(keys)}
                 findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
+        if keys := self.leases.unnoticed:
+            facts = {"count": len(keys), "keys": name_keys(keys)}
+            findings.append(Finding(id="leases-unnoticed", remedy="", facts=facts))
         findings += stranded_findings(self.objects.layout, self.objects.stranded)
         for key, claim in self.objects.claim_owners.items():
             findings.append(
@@ -312,6 +328,11 @@ class OldKeys:
         return [self._held_steps[key] for key in self.deleted if self.objects.layout.directory(key) is not None]
 
     @property
+    def may_be_cached(self) -> bool:
+        """Whether a key was written whose readers may have no watch. Kubernetes watches all of its objects."""
+        return any(self.objects.layout.directory(key) is None for key in self.outcome.written)
+
+    @property
     def undo(self) -> UndoRange | None:
         """None if nothing was written."""
         outcome = self.outcome
@@ -348,15 +369,21 @@ def stranded_findings(layout: ObjectLayout, stranded: Mapping[bytes, bytes]) -> 
             yield Finding(id="object-left-out", about=shown_key(key), remedy="", facts={"lacks": shown_key(lacking)})
 
 
+def _unserved_findings(unserved: Mapping[bytes, Owner]) -> Iterator[Finding]:
+    """One for each kind, which names its first owners."""
+    kinds: dict[str, list[bytes]] = {}
+    for key, owner in sorted(unserved.items()):
+        kinds.setdefault(f"{owner.kind}.{owner.group}", []).append(key)
+    for kind, keys in kinds.items():
+        names = list(dict.fromkeys(unserved[key].name for key in keys))
+        owners = ", ".join(names[:_OWNERS_NAMED_MAX]) + (", ..." if len(names) > _OWNERS_NAMED_MAX else "")
+        facts = {"owner": printable(f"{kind} {owners}"), "count": len(keys), "keys": name_keys(keys)}
+        yield Finding(id="owner-not-served", remedy="", facts=facts)
+
+
 def _whole_characters(prefix: bytes) -> bytes:
     """The prefix without a last UTF-8 character that is cut off."""
     return prefix[: codecs.utf_8_decode(prefix, "surrogateescape", False)[1]]
-
-
-def _age_s(state: State) -> float:
-    if isinstance(state, LiveState | FileState) and state.time_s is not None:
-        return age_since(state.time_s)
-    return UNDATED_AGE_S
 
 
 async def _in_pages(changes: AsyncIterable[Difference]) -> AsyncIterator[list[Difference]]:

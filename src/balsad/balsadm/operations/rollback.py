@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping, Set
 from enum import Enum, auto
 
 from balsad.balsadm.base.finding import Finding
@@ -11,8 +11,10 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.history import Difference, LiveState, State, differences
 from balsad.balsadm.history.deletion_log import deleted_since
+from balsad.balsadm.history.lease_rule import Holder
 from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.history.verified_state import VerifiedState
 from balsad.balsadm.operations.old_keys import Selection
 from balsad.client import Client
 
@@ -31,20 +33,20 @@ class Rollback(Selection):
     def __init__(
         self,
         client: Client,
-        old: State,
+        source: VerifiedState,
         name: bytes,
         *,
         is_prefix: bool,
         undone: Undone = Undone.ALL,
-        until: State | None = None,
+        until: VerifiedState | None = None,
     ) -> None:
         """With `until`, only the changes up to that state are undone, and no key that was written since.
 
         Raises Problem if that state is the earlier one.
         """
-        if until is not None and until.revision < old.revision:
-            raise Problem("until-before-to", code=USAGE, until=until.revision, to=old.revision)
-        super().__init__(old, name)
+        super().__init__(source, name)
+        if until is not None and until.state.revision < self.old.revision:
+            raise Problem("until-before-to", code=USAGE, until=until.state.revision, to=self.old.revision)
         self.is_prefix = is_prefix
         self.newer: list[bytes] = []
         """The keys that did not exist then, and stay because of `Undone.ALL_BUT_CREATIONS`."""
@@ -52,7 +54,8 @@ class Rollback(Selection):
         """The keys that stay because of `until`."""
         self._client = client
         self._undone = undone
-        self._until = until
+        self._until = None if until is None else until.state
+        self._deleted_leases: set[int] = set()
 
     @property
     def hints(self) -> list[Finding]:
@@ -69,8 +72,17 @@ class Rollback(Selection):
         async for change in changes if self._until is None else self._untouched(changes, self._until, now):
             yield change
 
+    async def deleted_by_mistake(self, client: Client, absent: Mapping[bytes, Holder]) -> Set[bytes]:
+        """Two adjacent states show one request, also if the cluster has compacted it."""
+        is_one_request = self._until is not None and self._until.revision == self.old.revision + 1
+        if is_one_request and len(self._deleted_leases) > 1:
+            return absent.keys()
+        return await super().deleted_by_mistake(client, absent)
+
     async def _wanted(self, later: State) -> AsyncIterator[Difference]:
         async for change in differences(self.old, later, self.prefix if self.is_prefix else [self.prefix]):
+            if change.new is None and change.old is not None and change.old.lease:
+                self._deleted_leases.add(change.old.lease)
             if self._undone is Undone.ALL_BUT_CREATIONS and change.old is None:
                 self.newer.append(change.key)
             elif self._undone is not Undone.DELETIONS or change.new is None:

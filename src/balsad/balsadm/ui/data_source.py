@@ -11,11 +11,12 @@ import asyncio
 import os
 import time
 from collections import deque
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any, Final, Generic, TypeVar
+from functools import partial
+from typing import Final, Generic, TypeVar
 
 from balsad.balsadm.backup.protection.health import best_health, cluster_revision
 from balsad.balsadm.backup.protection.periods import range_note
@@ -27,7 +28,7 @@ from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
 from balsad.balsadm.history import FileState, LiveState, Version
-from balsad.balsadm.history.points import BACKUP, FILE, state_in, with_stored
+from balsad.balsadm.history.points import BACKUP, FILE, state_in, time_of_stored, with_stored
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.performance.points import Point, points_of
 from balsad.balsadm.performance.sampler import Sampler
@@ -39,8 +40,6 @@ from balsad.balsadm.ui.feed import KeyChange
 from balsad.balsadm.ui.samples import SAMPLES
 from balsad.balsadm.ui.stored_changes import latest_changes
 from balsad.client import Client
-from balsad.client.loops import SmallLoop
-from balsad.client.messages import KeyValue
 
 T = TypeVar("T")
 FINDINGS_S: Final = 30.0
@@ -54,27 +53,9 @@ IDLE_S: Final = 600.0
 FILES_MAX: Final = 2
 
 
-class _Threaded:
-    """A file-backed state. Its queries take seconds, so they run in a thread, one at a time."""
-
-    def __init__(self, state: FileState) -> None:
-        self.source = state.source
-        self.revision = state.revision
-        self._state = state
-        self._lock = asyncio.Lock()
-
-    async def _ask(self, ask: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        async with self._lock:
-            return await asyncio.to_thread(lambda: SmallLoop().run(ask()))
-
-    async def keys(self, prefix: bytes) -> dict[bytes, int]:
-        return await self._ask(lambda: self._state.keys(prefix))
-
-    async def load(self, keys: Sequence[bytes]) -> dict[bytes, KeyValue]:
-        return await self._ask(lambda: self._state.load(keys))
-
-    async def history(self, key: bytes, limit: int) -> list[Version]:
-        return await self._ask(lambda: self._state.history(key, limit))
+async def _in_thread(lock: asyncio.Lock, query: Callable[[], T]) -> T:
+    async with lock:
+        return await asyncio.to_thread(query)
 
 
 @dataclass(slots=True)
@@ -87,7 +68,7 @@ class _File:
     """The name that it was asked for by, if that always means the same state."""
     notes: Sequence[Note]
     stack: ExitStack
-    states: dict[int, _Threaded]
+    states: dict[int, FileState]
     timer: asyncio.TimerHandle | None = None
 
     def revision_of(self, when: str) -> int | None:
@@ -98,13 +79,6 @@ class _File:
         is_own = name in (self.asked, _split(self.place)[0])
         # Revisions after the one that the file was opened for are not searched.
         return revision if is_own and 0 < revision <= self.states[0].revision else None
-
-    async def at(self, revision: int) -> _Threaded:
-        if revision not in self.states:
-            state = await asyncio.to_thread(FileState, self.states[0].source, revision)
-            self.stack.callback(state.close)
-            self.states[revision] = _Threaded(state)
-        return self.states[revision]
 
 
 def _split(when: str) -> tuple[str, int]:
@@ -134,19 +108,30 @@ class Past:
                 opened, stack = await asyncio.to_thread(self._open_now, when, about)
                 if not isinstance(opened.state, FileState):
                     stack.close()
-                    live_revision = opened.state.revision
-                    return Opened(LiveState(self._client, live_revision), opened.notes, str(live_revision))
+                    assert isinstance(opened.state, LiveState)
+                    return Opened(opened.state.through(self._client), opened.notes, str(opened.state.revision))
+                opened.state.offload = partial(_in_thread, asyncio.Lock())
                 # `latest` and a relative time mean another state at the next request.
                 is_fixed = when.isdecimal() or (
                     when.startswith((BACKUP, FILE)) and when not in (BACKUP, f"{BACKUP}latest")
                 )
-                file = _File(
-                    opened.when, when if is_fixed else opened.when, opened.notes, stack, {0: _Threaded(opened.state)}
-                )
+                file = _File(opened.when, when if is_fixed else opened.when, opened.notes, stack, {0: opened.state})
             self._use(file)
             revision = file.revision_of(when) or 0
             place = f"{_split(file.place)[0]}@{revision}" if revision else file.place
-            return Opened(await file.at(revision), file.notes, place)
+            if revision not in file.states:
+                file.states[revision] = await asyncio.to_thread(self._open_earlier, file, revision)
+            return Opened(file.states[revision], file.notes, place)
+
+    def _open_earlier(self, file: _File, revision: int) -> FileState:
+        state = file.stack.enter_context(closing(file.states[0].earlier(revision)))
+        if file.place.startswith(BACKUP):
+            with closing(SilentContext(self._context)) as silent:
+                try:
+                    state.time_s = time_of_stored(silent.sources, _split(file.place)[0].removeprefix(BACKUP), revision)
+                except Problem as problem:  # the command would refuse this point, but it can be viewed
+                    state.defect = problem
+        return state
 
     def _open_now(self, when: str, about: bytes) -> tuple[Opened, ExitStack]:
         with closing(SilentContext(self._context)) as silent, ExitStack() as files:

@@ -14,10 +14,11 @@ from balsad.balsadm.base.problem import REFUSED, NoRoom, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history import Difference, LiveState, State
+from balsad.balsadm.history import Difference, LiveState
 from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
+from balsad.balsadm.history.verified_state import VerifiedState, verified
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_findings
 from balsad.balsadm.operations.rollback import Rollback
 from balsad.balsadm.texts import Note, Texts
@@ -48,9 +49,11 @@ async def page(visit: Visit) -> Page:
 class _PageRollback(Rollback):
     """It remembers the values that would be replaced. Of a single object, it takes the version before a deletion."""
 
-    def __init__(self, client: Client, old: State, name: bytes, *, is_prefix: bool, until: State | None) -> None:
-        super().__init__(client, old, name, is_prefix=is_prefix, until=until)
-        self.revision = old.revision
+    def __init__(
+        self, client: Client, source: VerifiedState, name: bytes, *, is_prefix: bool, until: VerifiedState | None
+    ) -> None:
+        super().__init__(client, source, name, is_prefix=is_prefix, until=until)
+        self.revision = self.old.revision
         self.notes: list[Note] = []
         self.present: dict[bytes, bytes] = {}
 
@@ -87,13 +90,13 @@ async def _plan(visit: Visit) -> Page:
     name = key or visit.query.data("prefix")
     if not when:
         raise Problem("rollback-when", key=plain(name), quoted=quote(name))
-    until = (await visit.visitor.open(until_point, name, visit.source)).state if until_point else None
+    until = await verified((await visit.visitor.open(until_point, name, visit.source)).state) if until_point else None
     opened = await visit.visitor.open(when, name, visit.source)
 
     async def read_quota(member: MemberStatus) -> int | None:
         return await asyncio.to_thread(visit.visitor.read_quota, member)
 
-    selection = _PageRollback(visit.client, opened.state, name, is_prefix=not key, until=until)
+    selection = _PageRollback(visit.client, await verified(opened.state), name, is_prefix=not key, until=until)
     keys = await OldKeys.plan(visit.client, selection, WriteOptions(), read_quota)
     notes = [*opened.notes, *selection.notes]
     if kept := selection.written_since:
@@ -256,6 +259,8 @@ def _result(texts: Texts, shown: Shown, keys: OldKeys, failure: Problem | None) 
             *(Finding(id="object-vanished", about=plain(key), remedy="") for key in outcome.vanished),
         ],
     )
+    if keys.may_be_cached:
+        body.append(notice(texts("clients.after-rollback")))
     undo_link = None
     if undo is not None:
         places: dict[str, bytes | int] = {"prefix" if undo.is_prefix else "key": undo.name, "to": undo.before}

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.problem import USAGE, Compacted, Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.history import LiveState
 from balsad.balsadm.history.key_writer import KeyWrite
 from balsad.balsadm.texts import Note
 from balsad.balsadm.ui.feed import Feeds
@@ -87,6 +88,8 @@ class Visitor:
         self.seen: tuple[MemberStatus, ...] = ()
         """The members as last seen, and the local time of that observation."""
         self.seen_at = ""
+        self._times_s: dict[int, float | None] = {}
+        """Of the live revisions that were chosen by a time. The links of a page have only the revision."""
 
     async def open(self, when: str, about: bytes, source: DataSource | None) -> Opened:
         """The state at a time, written as for `--at`; empty for the present. Raises Problem, RequestError."""
@@ -96,7 +99,9 @@ class Visitor:
                 raise Problem("ui-when", code=USAGE, text=when)
             revision = int(when) if when.isdecimal() else 0
             try:
-                return Opened(await present(self.client, about, revision), when=str(revision or ""))
+                state = await present(self.client, about, revision)
+                state.time_s = self._times_s.get(revision)
+                return Opened(state, when=str(revision or ""))
             except Compacted:
                 if source is None:
                     raise
@@ -104,7 +109,10 @@ class Visitor:
                 return await source.open(when, about)
         if source is None:
             raise Problem("ui-when", code=USAGE, text=when)
-        return await source.open(when, about)
+        opened = await source.open(when, about)
+        if isinstance(opened.state, LiveState):
+            self._times_s[opened.state.revision] = opened.state.time_s
+        return opened
 
     async def has_valid_login(self) -> bool:
         """False once the user was deleted or its password changed. Raises RequestError if etcd cannot be asked.

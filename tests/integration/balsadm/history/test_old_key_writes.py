@@ -283,6 +283,24 @@ def test_an_object_needs_only_an_owner_that_kubernetes_can_look_up(site, monkeyp
     output = site.run(f"rollback {key} --to {revision}")
 
     assert (output["code"], key in site.values()) == (0 if is_restored else 4, is_restored)
+    owners = [finding["facts"]["owner"] for finding in output["findings"] if finding["id"] == "owner-not-served"]
+    assert owners == (["Redis.example.com db"] if key == SECRET and is_restored else [])
+
+
+def test_the_undo_of_a_definition_prints_the_commands_for_what_its_resources_owned(site):
+    site.lose([(DEFINITION, definition()), *APPLICATION.items()])
+
+    commands = site.run("k8s undo crd redis.example.com --at {copy}")["result"]["commands"]
+
+    assert site.values().keys() == {DEFINITION, REDIS}
+    assert site.run(commands[0])["code"] == 0
+    assert site.values().keys() == {DEFINITION, REDIS, SET, CLAIM}
+
+
+def test_the_hint_about_the_missing_point_keeps_the_namespace(site):
+    done = balsadm("k8s", "undo", "secret", "password", "-n", "shop", "--endpoints", site.member.endpoint)
+
+    assert (done.code, "undo secret password --namespace=shop --at " in done.error) == (2, True), done.error
 
 
 def test_a_changed_event_does_not_make_the_undo_of_a_namespace_partial(site):
@@ -321,7 +339,13 @@ def test_keys_with_leases_follow_their_table_unless_all_are_asked_for(site, comm
     output = site.run(command)
 
     assert (output["code"], output["result"]["leased"]) == (0, 2)
-    assert [finding["id"] for finding in output["findings"]] == ["leases-held", "leases-run-out", "leases-return"]
+    findings = {finding["id"]: finding["facts"]["keys"] for finding in output["findings"]}
+    assert findings == {
+        "leases-held": "/app/moved",
+        "leases-run-out": "/app/released",
+        "leases-unnoticed": "/app/moved, /app/released",
+        "leases-return": "/app/cache",
+    }
     assert site.values() == {"/app/same": "old", "/app/moved": "new", "/app/cache": "old"}
     assert site.run(f"{command} --restore-leases")["code"] == 0
     assert {kv.key.decode(): kv.lease for kv in site.read().kvs} == leases

@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from balsad.balsadm.hosts import staging
 from balsad.balsadm.invocation.context import Context
 from balsad.client.sync import Client
 from tests.kit.balsadm.balsadm_kit import balsadm
@@ -42,7 +43,8 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         keys, plan = restored()
         assert keys == {key: leases[key] for key in ("/same/lock", "/cache/entry")}
         assert "another holder now: /moved/lock" in plan and "without renewal: /gone/lock" in plan
-        assert "earlier holder: /cache/entry." in plan
+        assert "returns with its lease: /cache/entry." in plan
+        assert "Stop the applications first" in plan and "Restart the applications" in plan
 
         with monkeypatch.context() as patch:
             patch.setattr(Context, "confirm", lambda *arguments: (confirm(*arguments), hold("/same/lock", 600)))
@@ -50,3 +52,44 @@ def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path,
         assert (refused["code"], refused["findings"][-1]["id"]) == (3, "lock-changed-hands")
 
         assert restored("--restore-leases")[0] == leases
+
+
+def test_a_restore_ends_the_lease_of_a_former_leader_and_undoes_a_deleted_registry(tmp_path, monkeypatch):
+    snapshot = tmp_path / "snapshot.db"
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
+        leases = {name: client.lease.grant(60).ID for name in "abc"}
+        for name, lease in leases.items():
+            client.kv.put(f"/services/{name}", "up", lease=lease)
+            client.kv.put(f"/election/{name}", name, lease=lease)
+        save_snapshot(cluster[0].client_url, snapshot)
+        client.kv.delete("/election/a")
+        client.kv.put("/election/a", "a", lease=leases["a"])
+        client.kv.delete("/election/c")
+        client.kv.delete("/services/", prefix=True)
+
+        done = balsadm("restore", snapshot, "--yes")
+
+        keys = [kv.key.decode() for kv in client.kv.get("/", prefix=True).kvs]
+        assert (done.code, keys) == (0, ["/election/b", "/services/b", "/services/c"])
+        assert {lease.ID for lease in client.lease.list().leases} == {leases["b"], leases["c"]}
+        assert "The owner of /election/c still renews its lease" in done.out
+
+
+def test_a_lock_that_changes_hands_during_the_transfer_stops_the_restore_and_its_resume(tmp_path, monkeypatch):
+    snapshot, send = tmp_path / "snapshot.db", staging.ensure_staged
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
+
+        def lead(name):
+            client.kv.put("/leader", name, lease=client.lease.grant(60).ID)
+
+        lead("former")
+        save_snapshot(cluster[0].client_url, snapshot)
+        with monkeypatch.context() as patch:
+            patch.setattr(staging, "ensure_staged", lambda *arguments: (send(*arguments), lead("present")))
+            runs = [balsadm("restore", snapshot, "--yes", "-w", "json").json]
+        runs.append(balsadm("recover", "resume", "--yes", "-w", "json").json)
+
+        assert [(run["code"], run["findings"][-1]["id"]) for run in runs] == [(3, "holders-outdated")] * 2
+        assert client.kv.get("/leader").kvs[0].value == b"present"
+        assert balsadm("recover", "abandon", "--yes").code == 0
+        assert balsadm("restore", snapshot, "--yes", "-w", "json").json["result"]["leased"] == 1

@@ -1,11 +1,18 @@
 """The page's rollback has the checks and the result of the command."""
 
 import html
+import os
 import re
+import shutil
+import time
 
 import pytest
 
+from balsad.balsadm.texts import Texts
+from balsad.client.sync import Client
 from balsad.testing import Member
+from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.forks import save_snapshot
 from tests.kit.balsadm.pages import balsadm_ui
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
@@ -40,3 +47,42 @@ def test_the_page_refuses_to_fill_the_quota_and_counts_and_undoes_a_partial_resu
 
             hint = pages.ask(f"/rollback?key=/registry/namespaces/shop&to={revisions[-1]}", **headers)
             assert "k8s undo namespace shop" in hint.text
+
+
+def test_the_page_and_the_command_make_the_same_plan_or_refusal(tmp_path, monkeypatch):
+    monkeypatch.setenv("BALSAD_CONFIG", str(tmp_path / "clusters.toml"))
+    monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
+    snapshot, damaged, texts = tmp_path / "snapshot.db", tmp_path / "damaged", Texts("en")
+    with Member("--backend-batch-interval=1h") as member, Client([member.endpoint]) as client:
+        (tmp_path / "clusters.toml").write_text(f'[clusters.prod]\nendpoints = ["{member.endpoint}"]\n')
+        for key, ttl_s in {"/app/services/a": 60, "/app/services/b": 60, "/app/lock": 600}.items():
+            revision = client.kv.put(key, f"value of {key}", lease=client.lease.grant(ttl_s).ID).header.revision
+        shutil.copytree(member.data_dir, damaged)
+        (log,) = damaged.glob("member/wal/*.wal")
+        with open(log, "r+b") as file:
+            file.seek(file.read(1 << 20).index(b"value of"))
+            file.write(b"VALUE")
+        save_snapshot(member.endpoint, snapshot)
+        os.utime(snapshot, (time.time() - 3600,) * 2)
+        client.kv.delete("/app/services/", prefix=True)
+        client.kv.delete("/app/lock")
+        missing_counts = {
+            revision: 3,
+            f"file:{snapshot}": 2,
+            f"file:{snapshot}@{revision - 1}": 2,
+            f"file:{damaged}": None,
+            f"file:{damaged}@1": None,
+        }
+
+        with balsadm_ui(tmp_path, "-C", "prod", "--allow-changes") as pages:
+            cookie = pages.log_in()
+            for point, count in missing_counts.items():
+                command = balsadm("rollback", "/app/", "--to", point, "-C", "prod", "--dry-run", "-w", "json").json
+                page = pages.ask(f"/rollback?prefix=/app/&to={point}", cookie=cookie).text
+                shown = html.unescape(re.sub("<[^>]+>", "", page))
+
+                assert command["result"].get("missing") == count, point
+                assert ('name="plan"' in page, shown.count(texts("restore.is-missing"))) == (bool(count), count or 0)
+                for finding in command["findings"]:
+                    text_id = f"{'finding' if count else 'problem'}.{finding['id']}"
+                    assert texts(text_id, **finding["facts"]).replace("`", "") in shown, point

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cli.keys import write_reports as reports
 from balsad.balsadm.history.merge import MergePlan
 from balsad.balsadm.history.object_layout import ObjectLayout
@@ -67,6 +68,13 @@ def test_prefix(screen):
     shown.confirm(Note("restore.step-put", {"count": 3}))
     shown.show(reports.outcome_report(LAYOUT, Outcome(), Note("rollback.done", {"count": 3})))
     shown.show(Report(next_steps=[reports.undo_step(UNDO)])).check()
+
+
+def test_a_rollback_that_leaves_out_a_key_whose_lease_lives(screen):
+    shown, key = screen("balsadm rollback /services/ --to 41"), b"/services/orders/10.0.0.1:80"
+    shown.show(reports.leases_report(LAYOUT, [], [], [key]))
+    shown.show(reports.unnoticed_report([key], balsadm("rollback", "/services/", "--to=41", "--restore-leases")))
+    shown.show(Report(result=[Note("keys.none", {})])).check()
 
 
 def test_a_rollback_that_is_cut_off(screen):

@@ -186,6 +186,7 @@ def test_majority_gone(screen, flag):
     )
     run.plan(site("up", "off", "off"), LostWrites(unexamined=("m2", "m3")), steps, heading)
     run.screen.show(Report(result=scenes.rebuild_done(member_count=1)))
+    run.screen.show(Report(later_steps=scenes.restart_advice(has_gone_back=False)))
     run.conclude(site("up")).check()
 
 

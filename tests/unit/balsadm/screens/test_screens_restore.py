@@ -7,6 +7,7 @@ from balsad.balsadm.base.problem import PARTLY, REFUSED, ConsentMissing, Problem
 from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file, written_scripts
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes, advice_before_restore
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.output.steps import StepProgress
@@ -16,12 +17,16 @@ from balsad.balsadm.texts import Note, Texts
 from tests.kit.balsadm import scenes
 
 MEMBERS = ("m1", "m2", "m3")
+RESTART = scenes.restart_advice(has_gone_back=True)
 LATEST = Note("restore.source-latest", {})
 
 
-def plan(shown, source, lost):
+def plan(shown, source, lost, *, is_kubeadm=False):
     heading = Note("rebuild.snapshot", {"backup": source})
-    return shown.show(Report(plan=[heading], cost=describe_lost_writes(lost))).confirm(*scenes.rebuild_steps())
+    advice = [] if is_kubeadm else advice_before_restore(ControlPlanes())
+    return shown.show(Report(plan=[heading], cost=[*advice, *describe_lost_writes(lost)])).confirm(
+        *scenes.rebuild_steps()
+    )
 
 
 def undoing(data):
@@ -34,18 +39,18 @@ def test_point_in_time(screen, flag):
     source = shown.texts("restore.source-target", source="2027-01-02 13:32:51", url="/srv/backups")
     plan(shown, source, undoing(scenes.shop(3 if flag == " -v" else 24)))
     merge = ways_back(scenes.ASIDE, None, Note("key-loss.merge", {"member": "m1"}))
-    shown.show(Report(result=scenes.rebuild_done("prod"), next_steps=merge)).check()
+    shown.show(Report(result=scenes.rebuild_done("prod"), later_steps=RESTART, next_steps=merge)).check()
 
 
 def test_kubernetes_dry_run(screen):
     shown = screen("balsadm restore /var/backups/etcd-1.db --dry-run")
-    plan(shown, "/var/backups/etcd-1.db", undoing(scenes.kubernetes()))
+    plan(shown, "/var/backups/etcd-1.db", undoing(scenes.kubernetes()), is_kubeadm=True)
     shown.show(Report(result=[Note("plan.dry-run", {})])).check()
 
 
 def test_onto_empty_members(screen):
     shown = plan(screen("balsadm restore latest --yes"), LATEST, LostWrites(unexamined=MEMBERS))
-    shown.show(Report(result=scenes.rebuild_done("prod"))).check()
+    shown.show(Report(result=scenes.rebuild_done("prod"), later_steps=RESTART)).check()
 
 
 def test_to_dir(screen):

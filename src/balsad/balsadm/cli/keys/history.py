@@ -61,9 +61,7 @@ def history(context: Context) -> None:
     key = _key_of(context)
     limit = limit_of(context) or sys.maxsize - 1
     with open_point(context.sources, context.flags.text("at"), key) as state:
-        found = context.session.call(state.history(key, limit + 1))
-        if not context.flags.text("at").startswith((BACKUP, FILE)):
-            found = with_stored(context.sources, key, found, state.revision, limit + 1)
+        found = [] if context.flags.on("prefix") else _versions(context, state, key, limit + 1)
         context.output.result.update(key=key, revision=state.revision, more=len(found) > limit)
         if not found and _show_deletions(context, state, key, limit):
             return
@@ -88,6 +86,13 @@ def history(context: Context) -> None:
     alive = next((one.revision for one in versions if one.kv is not None), 0)
     if alive:
         context.output.say("past.history-next", key=quote(key), revision=alive)
+
+
+def _versions(context: Context, state: State, key: bytes, limit: int) -> list[Version]:
+    found = context.session.call(state.history(key, limit))
+    if context.flags.text("at").startswith((BACKUP, FILE)):
+        return found
+    return with_stored(context.sources, key, found, state.revision, limit)
 
 
 def _show_deletions(context: Context, state: State, prefix: bytes, limit: int) -> bool:

@@ -19,13 +19,12 @@ from balsad.balsadm.cli.keys.writing import (
     source_of_restore,
 )
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history import FileState
 from balsad.balsadm.history.comparison import Side
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.key_groups import describe_keys
 from balsad.balsadm.history.sources import OpenedSource
 from balsad.balsadm.history.v2_keys import read_v2
-from balsad.balsadm.history.verifier import verify_source
+from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.merge import Merge
@@ -40,12 +39,12 @@ def merge_copy(context: Context, source: OpenedSource) -> None:
     """Show the plan, ask, and write it. Raises Done, Problem."""
     output, prefix = context.output, bytes_of(context.flags.text("prefix"))
     require_one_cluster(context)
-    verify_source(source.path, source.name)
-    with closing(FileState(source.path)) as copy:
+    with closing(source.open_state()) as copy:
+        checked = context.session.call(verified(copy))
         if prefix and not context.session.call(copy.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix))
         way_out = source_of_restore(context).restore_prefix(prefix).with_arguments("--dry-run")
-        merge = Merge(context.session, copy, source.name, prefix, way_out)
+        merge = Merge(context.session, checked, source.name, prefix, way_out)
         keys = plan_old_keys(context, merge)
         _show(context, merge, keys, source.name)
         if (data_dir := data_dir_of(source.path)) and (v2_keys := sorted(read_v2(data_dir).key_set().entries)):

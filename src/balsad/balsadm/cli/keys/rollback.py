@@ -10,9 +10,10 @@ from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import Source, rollback_report
 from balsad.balsadm.cli.keys.writing import plan_old_keys, show_checks, showing_result, source_at
 from balsad.balsadm.cli.names import check_is_key, name_of, refuse_empty, shown
-from balsad.balsadm.history import FileState, LiveState, State
+from balsad.balsadm.history import LiveState, State
 from balsad.balsadm.history.live import TXN_OPS
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
+from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
 from balsad.balsadm.invocation.write_target import require_one_cluster
@@ -41,7 +42,8 @@ def rollback(context: Context) -> None:
         until = files.enter_context(open_point(context.sources, until_point, name)) if until_point else None
         old = files.enter_context(open_point(context.sources, when, name))
         undone = Undone.DELETIONS if context.flags.on("deleted-only") else Undone.ALL
-        selection = Rollback(session.client, old, name, is_prefix=is_prefix, undone=undone, until=until)
+        source, end = session.call(verified(old)), None if until is None else session.call(verified(until))
+        selection = Rollback(session.client, source, name, is_prefix=is_prefix, undone=undone, until=end)
         if not is_prefix:
             check_is_key(context, name, old, session.call(LiveState.at(session.client, name)))
             selection.is_termination_explained = _advise_earlier_version(context, name, old)
@@ -73,8 +75,6 @@ def _advise_earlier_version(context: Context, name: bytes, old: State) -> bool:
 def put_back(context: Context, selection: Rollback, source: Source, txn_ops: int = TXN_OPS) -> None:
     """Show what differs from an old state, ask, and write it. Raises Done, Problem."""
     session, output, old = context.session, context.output, selection.old
-    if isinstance(old, FileState):
-        old.verify()
     keys = plan_old_keys(context, selection, txn_ops)
     is_same = not (keys.count or keys.left_out or selection.newer or selection.written_since)
     if is_same and selection.is_prefix and not session.call(old.keys(selection.prefix)):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history.key_groups import describe_keys, group_keys
+from balsad.balsadm.history.key_groups import describe_keys, group_keys, name_keys
 from balsad.balsadm.history.key_writer import Outcome
 from balsad.balsadm.history.lost_objects import describe_objects
 from balsad.balsadm.history.merge import MergePlan
@@ -89,9 +89,12 @@ def _counted(text_id: str, layout: ObjectLayout, keys: Sequence[bytes]) -> list[
     """The keys that a plan leaves as they are."""
     if not keys:
         return []
-    examples = ", ".join(label(layout, key) for key in keys) if len(keys) <= _EXAMPLES_MAX else describe_keys(keys)
-    note = Note(text_id, {"count": len(keys), "keys": examples})
+    note = Note(text_id, {"count": len(keys), "keys": _examples(layout, keys)})
     return [note, *(Detail(Indented(label(layout, key))) for key in keys)]
+
+
+def _examples(layout: ObjectLayout, keys: Sequence[bytes]) -> str:
+    return ", ".join(label(layout, key) for key in keys) if len(keys) <= _EXAMPLES_MAX else describe_keys(keys)
 
 
 def _cut(lines: Sequence[Item]) -> list[Item]:
@@ -176,6 +179,14 @@ def leases_report(
     return Report(cost=[item for text_id, keys in groups.items() for item in _counted(text_id, layout, keys)])
 
 
+def unnoticed_report(keys: Collection[bytes], retry: NextCommand | None) -> Report:
+    """For keys that are left out while their leases live. `retry` is the command that brings them back."""
+    steps = [NextStep(Note("finding.leases-unnoticed", {"count": len(keys), "keys": name_keys(keys)}))]
+    if retry is not None:
+        steps.append(NextStep.of("keys.no-locks", retry, count=len(keys)))
+    return Report(next_steps=steps)
+
+
 def undo_step(undo: UndoRange, *, can_wait: bool = False) -> NextStep:
     flags = ["--prefix"] if undo.is_prefix and not undo.name.endswith(b"/") else []
     flags += ["--to", str(undo.before)]
@@ -214,6 +225,12 @@ def existing_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source)
         cost=[Note("objects.existing", {"count": len(keys)}), *_cut([label(layout, key) for key in keys])],
         next_steps=_steps(Note("objects.replace", {}), map(source.take_value, wanted[:_EXAMPLES_MAX])),
     )
+
+
+def dependents_report(layout: ObjectLayout, keys: Sequence[bytes], source: Source) -> Report:
+    """The objects that Kubernetes has deleted with the resources of a definition, and that `k8s undo` leaves out."""
+    condition = Note("objects.dependents", {"count": len(keys), "keys": _examples(layout, keys)})
+    return Report(next_steps=_steps(condition, _undo_commands(layout, keys, source)))
 
 
 # ---- restore --merge

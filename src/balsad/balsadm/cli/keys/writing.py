@@ -17,6 +17,7 @@ from balsad.balsadm.cli.keys.write_reports import (
     objects_report,
     outcome_report,
     undo_step,
+    unnoticed_report,
 )
 from balsad.balsadm.cli.names import shown
 from balsad.balsadm.cluster.cluster_client import read_quota_bytes
@@ -61,6 +62,10 @@ def show_checks(context: Context, keys: OldKeys, source: Source) -> None:
     output.result.setdefault("changed_meanwhile", [])
     output.record(*keys.left_out)
     output.show(leases_report(keys.objects.layout, keys.expired, sorted(keys.leases.held), sorted(keys.leases.run_out)))
+    if keys.leases.unnoticed:
+        # With a key that has a new holder, the flag would take that too.
+        retry = None if keys.leases.held else context.repeated("--restore-leases")
+        show_with_commands(context, unnoticed_report(keys.leases.unnoticed, retry))
     show_with_commands(context, objects_report(keys.objects, source))
     show_findings(context, keys.warnings)
 
@@ -134,6 +139,8 @@ def _show_outcome(context: Context, keys: OldKeys, done: Note | None, changed_fi
         output.code = PARTLY
     for key in outcome.vanished:
         output.record(Finding(id="object-vanished", severity="error", about=shown(key), remedy=""))
+    if keys.may_be_cached:
+        output.show(Report(next_steps=[NextStep(Note("clients.after-rollback", {}))]))
     if (undo := keys.undo) is not None:
         step = undo_step(undo, can_wait=bool(keys.objects.objects))  # it follows a restart of Kubernetes' controllers
         output.result["undo"] = redact_passwords(output.advice(step.command))

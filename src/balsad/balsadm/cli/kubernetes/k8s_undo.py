@@ -8,9 +8,9 @@ from contextlib import suppress
 from itertools import groupby
 
 from balsad.balsadm.base.problem import PARTLY, USAGE, NotPermitted, Problem
-from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.write_reports import (
     Source,
+    dependents_report,
     existing_report,
     rollback_report,
 )
@@ -32,7 +32,7 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
 )
-from balsad.balsadm.history import FileState, State
+from balsad.balsadm.history import State
 from balsad.balsadm.history.copies import read_copy
 from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.objects import (
@@ -40,10 +40,11 @@ from balsad.balsadm.history.objects import (
     is_being_deleted,
 )
 from balsad.balsadm.history.points import with_stored
+from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
-from balsad.balsadm.operations.k8s_undo import Undo, missing_claims
+from balsad.balsadm.operations.k8s_undo import Undo, missing_claims, missing_dependents
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
@@ -59,14 +60,19 @@ def undo(context: Context) -> None:
         return
     when = context.flags.text("at") or _before_deletion(context)
     if not when:
-        raise Problem("undo-when", code=USAGE, kind=quote(context.args[0]), name=quote(context.args[1]))
+        raise Problem("undo-when", code=USAGE, command=context.repeated("--at", "file:SNAPSHOT"))
     require_one_cluster(context)
     with opened(context, when, context.args[0], with_contents=True) as old:
         chosen = choose(context, old)
         layout, keys = ObjectLayout((root_of(context),)), [obj.key for obj in chosen.all]
         with suppress(NotPermitted):  # the plan then says that it could not check the object
             keys += context.session.call(missing_claims(context.session.client, old, layout, chosen.about.key))
-        _restore_objects(context, old, keys, layout, source_at(context, when))
+        source = source_at(context, when)
+        if chosen.parent_kind is ParentKind.DEFINITION:
+            with suppress(NotPermitted):
+                owned = context.session.call(missing_dependents(context.session.client, old, layout, keys))
+                show_with_commands(context, dependents_report(layout, owned, source))
+        _restore_objects(context, old, keys, layout, source)
 
 
 def _before_deletion(context: Context) -> str:
@@ -89,13 +95,12 @@ def _before_deletion(context: Context) -> str:
 
 def _restore_objects(context: Context, old: State, keys: Sequence[bytes], layout: ObjectLayout, source: Source) -> None:
     """Restore missing objects; those that were changed or recreated meanwhile are left unchanged."""
-    if isinstance(old, FileState):
-        old.verify()
+    checked = context.session.call(verified(old))
     if not keys:
         context.output.say("restore.nothing")
         return
     output, prefix = context.output, common_directory(keys)
-    selection = Undo(context.session.client, old, keys, layout)
+    selection = Undo(context.session.client, checked, keys, layout)
     with needs(prefix):
         # Each object gets a revision of its own, also in a copy that does not record its root.
         plan = plan_old_keys(context, selection, txn_ops=1)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import time
 from contextlib import closing, suppress
 
 from balsad.balsadm.base.disk_space import require_space
@@ -23,11 +22,11 @@ from balsad.balsadm.cli.repair.rebuild import (
     print_hosts,
 )
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file
-from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.history.snapshot_file import SnapshotDamaged
 from balsad.balsadm.history.sources import OpenedSource, names_source
 from balsad.balsadm.history.v2_keys import read_v2
+from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
@@ -178,10 +177,10 @@ def _to_file(context: Context, source: OpenedSource) -> None:
 def _prefix(context: Context, source: OpenedSource) -> None:
     require_one_cluster(context)
     prefix, deletes = bytes_of(context.flags.text("prefix")), context.flags.on("delete-new")
-    with closing(FileState(source.path)) as old:
+    with closing(source.open_state()) as old:
         if not deletes and not context.session.call(old.keys(prefix)):
             raise Problem("prefix-not-in-source", code=USAGE, prefix=shown(prefix) or "-")
-        old.time_s = time.time() - source.age_s
+        checked = context.session.call(verified(old))
         undone = Undone.ALL if deletes else Undone.ALL_BUT_CREATIONS
-        selection = Rollback(context.session.client, old, prefix, is_prefix=True, undone=undone)
+        selection = Rollback(context.session.client, checked, prefix, is_prefix=True, undone=undone)
         put_back(context, selection, source_of_restore(context))

@@ -41,5 +41,5 @@ def written_scripts(path: str, hosts: Sequence[Sequence[str]], revision: int) ->
             Table(hosts, ("member", "peer-urls", "data-dir", "file")),
             Detail(Note("rebuild.revision", {"revision": revision})),
         ],
-        next_steps=[NextStep(Note("restore.printed-next", {}))],
+        next_steps=[NextStep(Note("restore.printed-next", {})), NextStep(Note("clients.after-restore", {}))],
     )

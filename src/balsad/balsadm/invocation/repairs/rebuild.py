@@ -108,7 +108,7 @@ def _restore(launcher: Launcher, action: Rebuild, source: OpenedSource) -> Resto
 
 def old_leases(context: Context, cluster: ClusterClient | None, source: OpenedSource) -> OldLeases | None:
     """The rule for the source's keys with leases; None if the operator wants all of them."""
-    return None if context.requested.get("restore-leases") else OldLeases(context.output, cluster, source.age_s)
+    return None if context.requested.get("restore-leases") else OldLeases(context.output, cluster, source.time_s)
 
 
 def _run(runner: Runner, planner: RebuildPlanner) -> RestoreOrigin:

@@ -7,7 +7,7 @@ Under kubeadm, the plan restarts the *control planes*: on each such host, the st
     a member that has no writes of its own      its host, whose API server may have read an empty store
     a member that has served another history    its host, and then the others in turn: they may have been its clients
 
-On other installations, the output names the member whose clients the operator must restart.
+On other installations, the output says which clients the operator must stop or restart.
 """
 
 from __future__ import annotations
@@ -89,6 +89,18 @@ def advise_restart_of_clients(member: str, restarted: Sequence[MemberHost]) -> N
         condition = Note("clients.restart-kubelets", {"member": member, **_fields(restarted)})
         return NextStep(condition, "systemctl restart kubelet")
     return NextStep(Note("clients.restart", {"member": member}))
+
+
+def advice_before_restore(planes: ControlPlanes) -> list[Note]:
+    """An application that keeps running acts on the discarded data as soon as the new cluster serves."""
+    return [] if planes.hosts else [Note("clients.before-restore", {})]
+
+
+def advice_after_rebuild(planes: ControlPlanes, *, has_gone_back: bool) -> list[NextStep]:
+    """`has_gone_back`: the new cluster may lack writes that clients have seen. All of its history is compacted."""
+    if planes.hosts:
+        return []
+    return [NextStep(Note("clients.after-restore" if has_gone_back else "clients.after-rebuild", {}))]
 
 
 def _fields(hosts: Sequence[MemberHost]) -> dict[str, str]:

@@ -46,6 +46,7 @@ from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step, Ste
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.recover.cluster_startup import await_new_cluster
+from balsad.balsadm.operations.recover.kept_holders import HOLDERS, require_kept_holders
 from balsad.balsadm.operations.recover.kept_source import KeptSource
 from balsad.balsadm.operations.recover.later_members import LaterMembers, commands_to_add
 from balsad.balsadm.operations.recover.new_data import NEW_DB, NEW_PATCH
@@ -126,6 +127,8 @@ class NewCluster(Operation[ClusterPlan]):
 
     def outdated_steps(self) -> Sequence[str]:
         """On resuming, return the finished steps to repeat. Old members may have accepted writes meanwhile."""
+        if RebuildStep.PLACE not in self.journal.done:
+            self._require_kept_holders()
         return steps_to_repeat(self)
 
     def way_forward(self) -> list[Advice]:
@@ -192,7 +195,12 @@ class NewCluster(Operation[ClusterPlan]):
         if self.plan.has_new_db and not self.plan.is_patched:  # an earlier release had the db in each archive
             staging.ensure_staged(hosts, self.plan.stamp, self.journal.path(NEW_DB), self.plan.db_id)
 
+    def _require_kept_holders(self) -> None:
+        is_stopped = RebuildStep.STOP in self.journal.done
+        require_kept_holders(self.cluster, self.journal, self.plan.written_cluster_id, is_stopped=is_stopped)
+
     def _stop(self) -> None:
+        self._require_kept_holders()
         for host in self.plan.hosts:
             self.runtime.claim.restarting(host.name, outage=True)
         on_all([HostWork(host, self.plan.stamp) for host in self.plan.hosts], HostWork.stop)
@@ -248,5 +256,5 @@ class NewCluster(Operation[ClusterPlan]):
         else:
             cluster_id = f"{self._await_serving(RebuildStep.COMPARE, self.plan.members)[0].cluster_id:x}"
         archives = map(archive_name, self.plan.members)
-        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, RECORD_NAME, program.ARCHIVE, *archives)
+        self.journal.discard(SNAPSHOT, SALVAGED, KEPT_V2, HOLDERS, RECORD_NAME, program.ARCHIVE, *archives)
         return replace(self.plan, reported_cluster_id=cluster_id)

@@ -33,6 +33,7 @@ from balsad.balsadm.hosts.placement import fingerprint
 from balsad.balsadm.hosts.rejoining import require_intact_files
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.control_planes import advice_before_restore
 from balsad.balsadm.operations.recover.db_metadata import revision_of
 from balsad.balsadm.operations.recover.first_member import first_of_restore, with_route_of_survivor
 from balsad.balsadm.operations.recover.old_cluster import refuse_forgotten_members
@@ -125,6 +126,8 @@ class RebuildPlanner:
             return self._layout.check_again(self._first_plan, self.found)
         plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
         self._first_plan = self._layout.complete(plan, self.found)
+        if self.snapshot is not None:
+            self.output.add_cost(*advice_before_restore(self._first_plan.control_planes))
         return self._first_plan
 
     def _from_source(self) -> ClusterPlan:
@@ -237,6 +240,8 @@ class RebuildPlanner:
             self.output.find("v2-only", about=snapshot.name)
         edit_db = None if snapshot.leases is None else snapshot.leases.leave_out
         plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, edit_db=edit_db))
+        if snapshot.leases is not None:
+            snapshot.leases.kept.save(self.journal)
         if plan.drops_v2_keys:
             self.output.find("v2-left", about=snapshot.name, path=snapshot.name)
         return plan

@@ -9,15 +9,19 @@ from typing import Any
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.operations.engine.data_gate import LOST_WRITES
 from balsad.balsadm.operations.engine.steps import Outcome
 from balsad.balsadm.operations.membership.change import tolerance_note
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
+from balsad.balsadm.operations.recover.control_planes import advice_after_rebuild
 from balsad.balsadm.operations.recover.survivors import COPY
 from balsad.balsadm.output.report import Detail, Item, NextStep
 from balsad.balsadm.survey.table.actions import RecoverMember
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 from balsad.balsadm.texts import Note
 
 
@@ -43,10 +47,11 @@ def describe_outcome(plan: ClusterPlan, journal: Journal, cluster: ClusterClient
     findings += misconfigured
     aside = [HostWork(host, plan.stamp).old_data_dir for host in plan.hosts]
     closing = closing_sentences(name, plan.revision, aside, len(plan.members), is_complete=not misconfigured)
+    has_gone_back = not plan.is_from_survivor or bool(of_plain(LostWrites, journal.facts.get(LOST_WRITES, {})).members)
     return Outcome(
         result=result,
         sentences=(*sentences, *closing),
-        next_steps=tuple(steps_to_add(plan)),
+        next_steps=(*advice_after_rebuild(plan.control_planes, has_gone_back=has_gone_back), *steps_to_add(plan)),
         findings=tuple(findings),
         cluster_id=cluster_id,
         known=(*plan.old_members, *plan.relocation.former),

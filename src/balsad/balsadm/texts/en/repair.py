@@ -133,7 +133,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.v2-left": "{about} also has v2 API keys, which the result lacks. To read them, run etcd --enable-v2 --force-new-cluster on a copy of {path}.",
     "finding.source-was-corrupt": "The source had a CORRUPT alarm, so its keys may be wrong. All members now have these keys, and the alarm is cleared. ¶Compare them with a backup:",
     "rebuild.tail": "Restored from {member}, including {count} log entries above its commit index.",
-    "rebuild.done": "{name} is serving again. Watch clients must list again.",
+    "rebuild.done": "{name} is serving again.",
     "rebuild.serves-alone": "{name} accepts writes again since {time}. They are only on the disk of {member} until a second member has joined.",
     "rebuild.join-failed": "{member} could not join: {reason}",
     "rebuild.add-left-out": "To add {member} again: {command}",

@@ -133,7 +133,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.v2-left": "{about} 还有 v2 API 的键，结果中不包含它们。要读取这些键，请在 {path} 的副本上运行 etcd --enable-v2 --force-new-cluster。",
     "finding.source-was-corrupt": "数据源带有 CORRUPT 告警，其中的键可能有误。所有成员现在都使用这些键，告警已清除。¶请与备份对比：",
     "rebuild.tail": "已从 {member} 恢复，包括其提交索引之后的 {count} 条日志。",
-    "rebuild.done": "{name} 已恢复服务。watch 客户端需要重新读取。",
+    "rebuild.done": "{name} 已恢复服务。",
     "rebuild.serves-alone": "{name} 已于 {time} 恢复写入。在第二个成员加入之前，这些写入只在 {member} 的磁盘上。",
     "rebuild.join-failed": "{member} 未能加入：{reason}",
     "rebuild.add-left-out": "重新加入 {member}：{command}",

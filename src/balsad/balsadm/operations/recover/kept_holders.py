@@ -1,0 +1,144 @@
+"""The keys with leases that a restore keeps. The old cluster serves until its members stop, so locks can change hands.
+
+    since the plan, a key                              with a short lease    with a longer one
+    has got another holder, or was released            refused               a warning
+    has gone with its lease, as when a client stops    a warning             a warning
+
+A cache with long leases changes all the time, and a refusal would never let its restore end.
+
+The file HOLDERS, beside the journal, has the source's time, and for each key: its name in base64, its lease, its create
+revision, the lease's TTL, and whether the cluster had it with this holder at the time of the plan.
+
+    {"time_s": 1798896771.5, "keys": [["L3BnL2xlYWRlcg==", 7587, 41, 30, true]]}
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Coroutine, Mapping, Sequence, Set
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final, NamedTuple, TypeVar
+
+from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.journal import Journal, OutdatedError
+from balsad.balsadm.base.problem import os_errors_as
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.history import LiveState
+from balsad.balsadm.history.changes import PART_KEYS
+from balsad.balsadm.history.key_groups import name_keys
+from balsad.balsadm.history.lease_check import LiveLeases
+from balsad.balsadm.history.lease_rule import UNDATED_AGE_S, Holder, age_since, holder_of, judge_lease
+from balsad.balsadm.history.live import CALL_S
+from balsad.balsadm.history.object_layout import ObjectLayout
+from balsad.balsadm.history.objects import ROOT
+from balsad.client import Client
+from balsad.errors import RequestError
+
+T = TypeVar("T")
+HOLDERS: Final = "holders.json"
+_KUBERNETES: Final = ObjectLayout((ROOT,))
+"""Its events and the records of its API servers get a new lease with each write, and are no locks."""
+
+
+class KeptKey(NamedTuple):
+    key: bytes
+    holder: Holder
+    ttl_s: int | None
+    is_held: bool
+    """Whether the cluster had it with this holder. Otherwise the plan has said that it returns."""
+
+
+class HolderChanges(NamedTuple):
+    locks: list[bytes]
+    """The keys for which the restore is refused."""
+    others: list[bytes]
+
+
+@dataclass(frozen=True, slots=True)
+class KeptHolders:
+    time_s: float | None
+    """When the source was last known to be current."""
+    keys: Sequence[KeptKey]
+
+    def save(self, journal: Journal) -> None:
+        """Raises Problem."""
+        if self.keys:
+            rows = [[b64encode(key.key).decode(), *key.holder, key.ttl_s, key.is_held] for key in self.keys]
+            with os_errors_as("system", path=journal.path(HOLDERS)):
+                replace_file(journal.path(HOLDERS), json.dumps({"time_s": self.time_s, "keys": rows}).encode())
+
+    @classmethod
+    def load(cls, journal: Journal) -> KeptHolders | None:
+        """None if the file is damaged. An operation without the file has no keys to compare."""
+        try:
+            stored = json.loads(Path(journal.path(HOLDERS)).read_bytes())
+            keys = [KeptKey(b64decode(key), Holder(lease, at), *rest) for key, lease, at, *rest in stored["keys"]]
+            return cls(stored["time_s"], keys)
+        except FileNotFoundError:
+            return cls(None, ())
+        except (OSError, ValueError, KeyError, TypeError):
+            return None
+
+    def compare(self, cluster: ClusterClient, new_cluster_id: str = "") -> HolderChanges | None:
+        """None if the old cluster cannot be read."""
+        keys = [key for key in self.keys if not _KUBERNETES.is_maintained(key.key)]
+
+        async def read(client: Client) -> HolderChanges | None:
+            header = (await client.kv.get(keys[0].key, count_only=True, timeout=CALL_S)).header
+            if f"{header.cluster_id:x}" == new_cluster_id:
+                return None
+            return self._changes(keys, *await read_holders(client, {key.key: key.holder for key in keys}))
+
+        return ask_cluster(cluster, read) if keys else HolderChanges([], [])
+
+    def _changes(self, keys: Sequence[KeptKey], present: Mapping[bytes, Holder], live: Set[int]) -> HolderChanges:
+        changes, age_s = HolderChanges([], []), max(UNDATED_AGE_S, age_since(self.time_s))
+        for key, holder, ttl_s, was_held in keys:
+            if present.get(key) == holder or (key not in present and not was_held):
+                continue
+            is_short = judge_lease(holder, None, ttl_s=ttl_s, age_s=age_s).is_left_out
+            is_given_up = key in present or holder.lease in live
+            (changes.locks if is_short and is_given_up else changes.others).append(key)
+        return changes
+
+
+def require_kept_holders(cluster: ClusterClient, journal: Journal, new_cluster_id: str, *, is_stopped: bool) -> None:
+    """Just before the members stop, and at each resume. Raises OutdatedError if a lock has changed hands.
+
+    `is_stopped`: the operation has stopped the members, and so has made this check while they last served.
+    """
+    output, kept = cluster.output, KeptHolders.load(journal)
+    assert output is not None, "the runner has set it"
+    changes = None if kept is None else kept.compare(cluster, new_cluster_id)
+    if changes is None:
+        if not is_stopped and (kept is None or any(key.is_held for key in kept.keys)):
+            output.note_once("leases.not-compared")
+    elif changes.locks:
+        raise OutdatedError("holders-outdated", keys=name_keys(changes.locks))
+    elif changes.others:
+        output.note_once("finding.leases-return", count=len(changes.others), keys=name_keys(changes.others))
+
+
+def ask_cluster(cluster: ClusterClient, read: Callable[[Client], Coroutine[Any, Any, T]]) -> T | None:
+    """None if the cluster is down, or refuses this user."""
+    if not (serving := cluster.serving(cluster.client.endpoints)):
+        return None
+    try:
+        return cluster.at(serving[0], read)
+    except RequestError:
+        return None
+
+
+async def read_holders(client: Client, old: Mapping[bytes, Holder]) -> tuple[dict[bytes, Holder], Set[int]]:
+    """The present holders of these keys, and the living leases of those that have none. Raises RequestError."""
+    present: dict[bytes, Holder] = {}
+    unread = iter(sorted(old))
+    while page := list(islice(unread, PART_KEYS)):
+        now = await LiveState.at(client, page[0])
+        present.update((key, holder) for key, kv in (await now.load(page)).items() if (holder := holder_of(kv)))
+    leases = LiveLeases(client)
+    await leases.read(holder.lease for key, holder in old.items() if key not in present)
+    return present, leases.ttls.keys()
