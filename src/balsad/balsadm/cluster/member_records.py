@@ -41,6 +41,11 @@ class KnownMember:
     client_urls: tuple[str, ...] = ()
     is_learner: bool = False
 
+    @property
+    def own_name(self) -> str:
+        """Its name; empty if its ID only stands in for that."""
+        return "" if self.name == self.id else self.name
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Membership:

@@ -332,5 +332,5 @@ def _without_log(positions: Sequence[DataPosition], hosts: Sequence[MemberHost])
     found = {f"{log.member_id:x}" for log in positions if log.cluster_id == newest.cluster_id and log.term > 1}
     by_urls = {frozenset(host.peer_urls): host.name for host in hosts if host.peer_urls}
     missing = [member for member in newest.members if member.id in newest.voters - found]
-    names = [member.name or by_urls.get(frozenset(member.peer_urls), member.id) for member in missing]
+    names = [member.own_name or by_urls.get(frozenset(member.peer_urls), member.id) for member in missing]
     return names or [log.name for log in positions if not log.has_log] or [log.name for log in positions]

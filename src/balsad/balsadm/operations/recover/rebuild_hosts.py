@@ -82,7 +82,7 @@ class HostFinder:
         if roster.in_use and access is not None and access.open_unless_dry_run(roster.in_use):
             roster = take_roster(self.session, self.cluster, gone)
 
-        old_cluster = roster.membership if roster.membership.members else fallback
+        old_cluster = roster.membership if roster.membership.members else fallback and self._with_names(fallback)
         if old_cluster is None or not old_cluster.members:  # no db file is left, or `etcdctl backup` has removed them
             old_cluster = Membership(members=tuple(configured_members(self.session)))
         if not old_cluster.members:
@@ -98,6 +98,16 @@ class HostFinder:
         members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)
         self._warn_of_unreadable_hosts(roster, members)
         return FoundMembers(with_defined_members(replace(old_cluster, members=tuple(members))), roster)
+
+    def _with_names(self, listed: Membership) -> Membership:
+        """Give the members that a snapshot has without a name the one in the settings on their hosts."""
+
+        def named(member: KnownMember) -> KnownMember:
+            is_asked = not member.own_name and member.id not in self.request.action.gone
+            server = inspect_member(self.session, member).server if is_asked else None
+            return member if server is None else replace(member, name=server.name)
+
+        return replace(listed, members=tuple(on_all(listed.members, named)))
 
     def _warn_of_unreadable_hosts(self, roster: Roster, members: Sequence[KnownMember]) -> None:
         """Name, once, each host that may hide a further server. The members' own hosts are checked by `find_hosts`."""

@@ -68,7 +68,9 @@ class DataPosition:
     compacted: int = 0
     """The revision of its last compaction."""
     members: tuple[KnownMember, ...] = ()
-    """A member that had not yet published its name has none."""
+    """A member that had not yet published its name has none, or else its ID if it is known to have started."""
+    has_known_roles: bool = True
+    """False if `members` has a learner that Raft's configuration does not confirm, or lacks one of its voters."""
     removed: frozenset[str] = frozenset()
     """The IDs of former members."""
 
@@ -151,7 +153,8 @@ class DataPosition:
 
     @property
     def voters(self) -> set[str]:
-        return {member.id for member in self.members if not member.is_learner}
+        """Their IDs; empty if they are unknown."""
+        return {member.id for member in self.members if not member.is_learner} if self.has_known_roles else set()
 
     def term_at(self, index: int) -> int:
         """Return the term of an entry. As in Raft, that of an entry which the log does not have is 0."""

@@ -6,18 +6,20 @@ puts at 61 and 62. Then `db_revision` is 50, and `revision` is 52. Damage is no 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
+from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, StoredState, read_state
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.log_summary import LogSummary, summarize_log
-from balsad.balsadm.survey.member_files.member_list import StoredMembers, stored_members
+from balsad.balsadm.survey.member_files.member_list import StoredMembers, hex_ids, stored_members, with_raft_voters
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.errors import OpsError
-from balsad.server.raft.messages import ConfState, EntryType
+from balsad.server.raft.messages import ConfChangeType, ConfState, EntryType
 from balsad.server.storage import DataDir, StorageError
 from balsad.server.storage.bolt import View
 
@@ -74,6 +76,7 @@ class DbState:
             state=self.state.mark(),
             compacted=self.compacted,
             members=self.stored.members,
+            has_known_roles=_learner_ids(self.stored.members) <= self.stored.raft_learners,
             removed=self.stored.removed,
         )
 
@@ -117,7 +120,20 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState, since: int 
         has_own_removal=log.has_own_removal(),
         members=db.stored.with_voters(log.start.conf_state or ConfState()),
     )
-    return _with_unapplied_entries(position, db, log)
+    return _with_raft_roles(_with_unapplied_entries(position, db, log), db, log)
+
+
+def _with_raft_roles(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:
+    """Take the roles from Raft's configuration: as the db file and the last snapshot have it, and its later changes."""
+    snapshot = log.start.conf_state or ConfState()
+    members = with_raft_voters(position.members, log.changed_ids(ConfChangeType.ADD_NODE))
+    learners = db.stored.raft_learners | hex_ids(snapshot.learners) | log.changed_ids(ConfChangeType.ADD_LEARNER_NODE)
+    unlisted_voters = hex_ids(snapshot.voters) - {member.id for member in members} - position.removed
+    return replace(position, members=members, has_known_roles=_learner_ids(members) <= learners and not unlisted_voters)
+
+
+def _learner_ids(members: Iterable[KnownMember]) -> set[str]:
+    return {member.id for member in members if member.is_learner}
 
 
 def _with_unapplied_entries(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:

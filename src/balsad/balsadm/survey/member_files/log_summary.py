@@ -19,6 +19,7 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
 from balsad.balsadm.history.log_entries import operation_of, store_request, written_keys
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
+from balsad.balsadm.survey.member_files.member_list import hex_ids, promoted
 from balsad.base.wire import WireError
 from balsad.server.env import Disk
 from balsad.server.raft.codec import decode_conf_change
@@ -83,13 +84,16 @@ class LogSummary:
 
     def has_own_removal(self) -> bool:
         """Whether an entry removes this member. A removed member often does not learn that it was committed."""
+        return f"{self.member_id:x}" in self.changed_ids(ConfChangeType.REMOVE_NODE)
+
+    def changed_ids(self, kind: ConfChangeType) -> frozenset[str]:
+        """Return the members for which it has a change of this kind. ADD_NODE adds a voter, or promotes a learner."""
+        changes = []
         for entry in self.entries:
             if entry.type == EntryType.CONF_CHANGE:
-                with suppress(ValueError):
-                    change = decode_conf_change(entry.data)
-                    if (change.type, change.node_id) == (ConfChangeType.REMOVE_NODE, self.member_id):
-                        return True
-        return False
+                with suppress(ValueError):  # the cluster has rejected a malformed change too
+                    changes.append(decode_conf_change(entry.data))
+        return hex_ids(change.node_id for change in changes if change.type == kind)
 
     def members_after(
         self, index: int, listed: Iterable[KnownMember], removed_ids: Iterable[str]
@@ -195,7 +199,7 @@ def _add_or_update(members: dict[str, KnownMember], change: ConfChange) -> None:
     new = member_of_json({**fields, "id": change.node_id})
     old = members.get(new.id)
     if old is not None and fields.get("isPromote"):
-        members[new.id] = replace(old, is_learner=False)
+        members[new.id] = promoted(old)
         return
     others = [member for member in members.values() if member is not old]
     is_url_taken = any(set(new.peer_urls) & set(other.peer_urls) for other in others)

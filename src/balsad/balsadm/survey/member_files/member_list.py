@@ -1,11 +1,16 @@
-"""Reads the member list that a db file stores."""
+"""Reads the member list that a db file stores.
+
+Its flag `isLearner` is only a hint: etcd 3.5.1 to 3.5.19 never update an entry, so a promoted member stays a learner
+without a name there. The roles come from Raft's configuration, which the db file has from etcd 3.5 on.
+"""
 
 from __future__ import annotations
 
 import json
 import struct
+from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.cluster.member_records import KnownMember, member_of_json
@@ -31,11 +36,28 @@ class StoredMembers:
     zombies: tuple[KnownMember, ...] = ()
     """Listed members that were removed, or that raft's configuration lacks."""
     removed: frozenset[str] = frozenset()
+    raft_learners: frozenset[str] = frozenset()
+    """The IDs of the learners in Raft's configuration; none if the file lacks that."""
 
     def with_voters(self, logged: ConfState) -> tuple[KnownMember, ...]:
         """Return the members, and the seeming zombies that vote in the log. etcdutl updates only the log's list."""
-        voter_ids = {f"{member_id:x}" for member_id in logged.voters} - self.removed
-        return (*self.members, *(zombie for zombie in self.zombies if zombie.id in voter_ids))
+        voter_ids = hex_ids(logged.voters) - self.removed
+        members = (*self.members, *(zombie for zombie in self.zombies if zombie.id in voter_ids))
+        return with_raft_voters(members, voter_ids)
+
+
+def hex_ids(member_ids: Iterable[int]) -> frozenset[str]:
+    return frozenset(f"{member_id:x}" for member_id in member_ids)
+
+
+def with_raft_voters(members: Iterable[KnownMember], voter_ids: frozenset[str]) -> tuple[KnownMember, ...]:
+    """Correct the learners that vote. A voter never becomes a learner again, so the configuration may be of any age."""
+    return tuple(promoted(member) if member.is_learner and member.id in voter_ids else member for member in members)
+
+
+def promoted(learner: KnownMember) -> KnownMember:
+    """Only a member that has started is promoted. So if it has no name, its ID stands in."""
+    return replace(learner, name=learner.name or learner.id, is_learner=False)
 
 
 def stored_members(view: View) -> StoredMembers:
@@ -47,15 +69,16 @@ def stored_members(view: View) -> StoredMembers:
     removed = frozenset(key.decode() for key, _ in buckets.scan(schema.MEMBERS_REMOVED, b"", None))
     stored = buckets.get(schema.META, schema.CONF_STATE)  # from etcd 3.5 on
     state = ConfState() if stored is None else schema.decode_conf_state(stored)
-    in_raft = {f"{member_id:x}" for member_id in (*state.voters, *state.learners)}
+    in_raft = hex_ids((*state.voters, *state.learners))
     # etcdutl keeps the configuration of the cluster before a restore, which may share only some IDs with this one.
     is_comparable = bool(in_raft) and in_raft <= {member.id for member in listed}
     zombies = [member for member in listed if member.id in removed or (is_comparable and member.id not in in_raft)]
     return StoredMembers(
         index=schema.read_consistent_index(buckets)[0],
-        members=tuple(member for member in listed if member not in zombies),
+        members=with_raft_voters((member for member in listed if member not in zombies), hex_ids(state.voters)),
         zombies=tuple(zombies),
         removed=removed,
+        raft_learners=hex_ids(state.learners),
     )
 
 

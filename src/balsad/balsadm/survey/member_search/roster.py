@@ -144,7 +144,7 @@ def started_members(evidence: RosterEvidence, listed: Membership) -> list[KnownM
     members = []
     for member in _without_obsolete_entries(listed, existing_ids=ids_with_data | responding_ids | recorded_ids):
         published_entry = published.get(member.id, member)
-        name = member.name or published_entry.name or evidence.installed_names.get(member.id)
+        name = member.own_name or published_entry.name or evidence.installed_names.get(member.id) or member.name
         client_urls = member.client_urls or published_entry.client_urls
         if name:
             members.append(replace(member, name=name, client_urls=client_urls))

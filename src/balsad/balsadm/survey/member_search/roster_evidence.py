@@ -104,7 +104,7 @@ class RosterEvidence:
     def owner_of(self, data: FoundData) -> KnownMember:
         """Return the member whose data this is, by the list in that data."""
         owner = next((member for member in data.position.members if member.id == data.member_id), data.lead)
-        return replace(owner, name=owner.name or self.installed_names.get(data.member_id, ""))
+        return replace(owner, name=owner.own_name or self.installed_names.get(data.member_id, owner.name))
 
     def is_at_an_endpoint(self, member: KnownMember) -> bool:
         return any(has_endpoint(member, url) for url in self.endpoints)

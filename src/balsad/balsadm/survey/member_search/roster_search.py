@@ -261,10 +261,11 @@ def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMemb
         return installation.problem  # the data may be in the place that could not be read
 
     data = [FoundData(lead, host, position, is_exact) for host, position in zip(hosts, positions, strict=True)]
-    if is_exact:  # then there is exactly one directory
-        name = _installed_name(evidence, lead, installation)
-        if name and data[0].position.member_id:
+    if is_exact and (name := _installed_name(evidence, lead, installation)):  # then there is exactly one directory
+        if data[0].position.member_id:
             return ReadHost(data, {data[0].member_id: name})
+        if lead.name and not lead.own_name:  # it has started, and has lost its data since
+            return ReadHost(data, {lead.id: name})
     return ReadHost(data)
 
 
