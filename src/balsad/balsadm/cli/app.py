@@ -28,6 +28,7 @@ from balsad.ctl.flags import FlagError
 from balsad.errors import RequestError
 
 FORMS: Final = ("simple", "json", "table")
+_REPAIRS: Final = ("recover", "restore")
 _CHILD_OF_OLD_GUARD: Final = ["-P", "-c", "from balsad.ctl.balsadm import main; main()"]
 
 
@@ -73,10 +74,10 @@ def _run_subcommand(context: Context) -> int:
             suppress(Done),
         ):
             context.check_arguments()
-            if "gone" in context.requested:
-                from balsad.balsadm.cluster.routes import expect_lost_hosts
+            if "gone" in context.requested or context.name.partition(" ")[0] in _REPAIRS:
+                from balsad.balsadm.cluster.routes import wait_only_once
 
-                expect_lost_hosts()
+                wait_only_once(expects_lost_hosts="gone" in context.requested)
             _call(context, _import_function(context.command.run))
         _list_statefulsets(context)
     except KeyboardInterrupt:

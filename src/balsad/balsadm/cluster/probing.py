@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
+from balsad.balsadm.cluster.silent_addresses import NoResponseError
 from balsad.balsadm.cluster.verdict import Contact, Probe, Progress, Read
 from balsad.base.load import PROBE_KEY
 from balsad.client.errors import is_passing
@@ -182,7 +183,8 @@ async def _contact(loop: Loop, cause: BaseException | None, endpoint: str, membe
         return Contact.TLS_ERROR
     if isinstance(cause, ConnectionRefusedError | FileNotFoundError):
         return Contact.REFUSED
-    if cause is not None or not (await _test_port(loop, endpoint, b"")).is_accepted:
+    is_accepted = isinstance(cause, NoResponseError)
+    if not is_accepted and (cause is not None or not (await _test_port(loop, endpoint, b"")).is_accepted):
         return Contact.FAILED
     # The kernel accepts connections for a frozen process, too. The peer port is served from the start.
     for url in member.peerURLs:

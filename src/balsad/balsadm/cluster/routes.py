@@ -6,8 +6,6 @@ works on one cluster, which `select` names.
 
 from __future__ import annotations
 
-import errno
-import os
 import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -97,9 +95,15 @@ def offer_tunnels(tunnels: Tunnels, endpoints: Sequence[str]) -> None:
         _selection.tunnels = tunnels
 
 
-def expect_lost_hosts() -> None:
+def wait_only_once(*, expects_lost_hosts: bool) -> None:
     """Let the clients that are made from now on wait only once for an address that does not respond."""
     _selection.silent = _selection.silent or SilentAddresses()
+    _selection.silent.expects_lost_hosts |= expects_lost_hosts
+
+
+def is_unreachable(url: str) -> bool:
+    """Whether this command has waited in vain for a connection to the URL, and its host still accepts none."""
+    return _selection.silent is not None and _selection.silent.is_unreachable(*_split(url))
 
 
 def login_history() -> LoginHistory:
@@ -164,6 +168,8 @@ def etcdctl(endpoints: Sequence[str], credentials: Mapping[str, str], *arguments
 def connect(host: str, port: int, timeout_s: float) -> socket.socket:
     """Raises OSError."""
     if not isinstance(route := _route(host, port), str):
+        if _selection.silent is not None:
+            _selection.silent.require_not_silent(*route)
         return socket.create_connection(route, timeout=timeout_s)
     with socket.socket(socket.AF_UNIX) as tunnel:
         tunnel.settimeout(timeout_s)
@@ -265,10 +271,21 @@ class _ImpatientLoop(_WrappedLoop):
         self._silent = silent
 
     async def create_connection(self, factory: Callable[[], Any], host: str, port: int, /, **options: Any) -> Any:
-        if self._silent.is_silent(host, port):
-            raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
-        with self._silent.connecting(host, port):
-            return await self._loop.create_connection(partial(self._make_wire, factory), host, port, **options)
+        from balsad.client.loops import sleep
+        from balsad.client.socket_protocol import Wire
+
+        while self._silent.is_watched(host, port):
+            self._silent.require_not_silent(host, port)
+            await sleep(self._loop, _POLL_S)
+        protocol, has_failed = factory(), threading.Event()
+        if isinstance(protocol, Wire):  # the test of a port has a short timeout of its own
+            protocol.connection.loop = self._loop
+            self._silent.watch_if_slow(host, port, lambda: protocol.connection.ready or has_failed.is_set())
+        try:
+            return await self._loop.create_connection(lambda: protocol, host, port, **options)
+        except OSError:
+            has_failed.set()
+            raise
 
 
 class _RoutedLoop(_WrappedLoop):

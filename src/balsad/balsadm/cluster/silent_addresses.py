@@ -1,67 +1,125 @@
-"""Remembers the addresses that accept no connection, so that a command waits for a lost host only once.
+"""Remembers the addresses at which no server responds, so that a repair waits for each of them only once.
 
-A rebuild asks all members a dozen times whether they serve, and each question to a host that is switched off waits for
-its timeout. Here a thread keeps trying such an address instead. While it fails, a new connection fails at once.
+A rebuild asks all members a dozen times whether they serve. A host that is switched off lets each question time out,
+and so does an etcd that was started without a quorum: it listens, but reads no request. Here a thread takes over the
+first question that is slow, and keeps it open. Later ones wait for its outcome, and then fail at once.
 
-    unknown --no response in _SILENT_S--> silent --a connection is accepted or refused--> unknown
+    unknown --a slow connection--> watched --no response within the limit--> silent
+       ^                              |                                        |
+       +------------------------------+-- a response, a refusal or a reset ----+
 
-So a host that returns is noticed within `_SILENT_S`. It is used only once the operator has declared hosts lost.
+Nothing is assumed from the past: an address is silent only while that question is still unanswered. A server that
+begins to serve answers it, and one that is stopped or restarted resets it. A host that returns is noticed within
+`_ATTEMPT_S`.
 """
 
 from __future__ import annotations
 
+import errno
+import os
+import select
 import socket
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
-_SLOW_S: Final = 0.1
-"""A connection that opens within this time causes no further one."""
-_SILENT_S: Final = 1.0
+_SLOW_S: Final = 0.25
+"""A server that responds within this time causes no further connection."""
+_ATTEMPT_S: Final = 1.0
+RESPONSE_S: Final = 3.0
+"""How long a probe waits for a server."""
+_REQUEST: Final = b"GET /version HTTP/1.0\r\n\r\n"
+"""Any server reacts to it. One that expects TLS closes the connection."""
+
+
+class NoResponseError(TimeoutError):
+    """The server accepts connections, and has left a request unanswered for `RESPONSE_S`."""
+
+    def __init__(self) -> None:
+        super().__init__("it accepts connections, but no request")
+
+
+@dataclass(slots=True)
+class _Watch:
+    since: float
+    is_accepted: bool = False
 
 
 class SilentAddresses:
     def __init__(self) -> None:
-        self._silent: set[tuple[str, int]] = set()
-        self._watched: set[tuple[str, int]] = set()
+        self.expects_lost_hosts = False
+        """Whether the operator has declared hosts lost. One attempt to connect is then enough."""
+        self._watches: dict[tuple[str, int], _Watch] = {}
         self._is_closed = False
 
-    def is_silent(self, host: str, port: int) -> bool:
-        return (host, port) in self._silent
+    def is_watched(self, host: str, port: int) -> bool:
+        return (host, port) in self._watches
 
-    @contextmanager
-    def connecting(self, host: str, port: int) -> Iterator[None]:
-        """Wrap an attempt to connect. If it takes long, the address is watched."""
-        has_ended = threading.Event()
-        threading.Thread(target=self._watch, args=((host, port), has_ended), name="silence", daemon=True).start()
-        try:
-            yield
-        finally:
-            has_ended.set()
+    def is_unreachable(self, host: str, port: int) -> bool:
+        """Whether the address is silent, and does not even accept a connection."""
+        watch = self._find(host, port)
+        limit_s = _ATTEMPT_S if self.expects_lost_hosts else RESPONSE_S
+        return watch is not None and not watch.is_accepted and time.monotonic() - watch.since > limit_s
+
+    def require_not_silent(self, host: str, port: int) -> None:
+        """Raises OSError."""
+        if self.is_unreachable(host, port):
+            raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
+        if (watch := self._find(host, port)) and time.monotonic() - watch.since > RESPONSE_S:
+            raise NoResponseError
+
+    def watch_if_slow(self, host: str, port: int, has_reacted: Callable[[], bool]) -> None:
+        """Call it when an attempt to connect begins."""
+        arguments = (host, port), _Watch(time.monotonic()), has_reacted
+        threading.Thread(target=self._watch, args=arguments, name="silence", daemon=True).start()
 
     def close(self) -> None:
         self._is_closed = True
 
-    def _watch(self, address: tuple[str, int], has_ended: threading.Event) -> None:
-        if has_ended.wait(_SLOW_S) or address in self._watched:
+    def _find(self, host: str, port: int) -> _Watch | None:
+        """Watches are kept by IP address. A name counts only if it has a single one."""
+        if all(port != watched_port for _, watched_port in list(self._watches)):
+            return None
+        try:
+            (address,) = {found[4][0] for found in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)}
+        except (OSError, ValueError):
+            return None
+        return self._watches.get((str(address), port))
+
+    def _watch(self, address: tuple[str, int], watch: _Watch, has_reacted: Callable[[], bool]) -> None:
+        time.sleep(_SLOW_S)
+        if has_reacted() or self._watches.setdefault(address, watch) is not watch:
             return
-        self._watched.add(address)
-        while not self._is_closed and not _responds(address):
-            self._silent.add(address)
-        self._silent.discard(address)
-        self._watched.discard(address)
+        with suppress(OSError):  # a refusal or a reset is a reaction
+            if (connection := self._connect(address)) is not None:
+                with connection:
+                    watch.is_accepted = True
+                    self._await_reaction(connection)
+        del self._watches[address]
 
+    def _connect(self, address: tuple[str, int]) -> socket.socket | None:
+        """Keep trying until the command ends. Raises ConnectionError."""
+        while not self._is_closed:
+            deadline = time.monotonic() + _ATTEMPT_S
+            try:
+                return socket.create_connection(address, _ATTEMPT_S)
+            except ConnectionError:
+                raise
+            except OSError:  # a router may report the failure sooner
+                time.sleep(max(0.0, deadline - time.monotonic()))
+        return None
 
-def _responds(address: tuple[str, int]) -> bool:
-    """A failure takes the whole time, even if a router reports it sooner."""
-    deadline = time.monotonic() + _SILENT_S
-    try:
-        socket.create_connection(address, _SILENT_S).close()
-    except ConnectionError:
-        return True
-    except OSError:
-        time.sleep(max(0.0, deadline - time.monotonic()))
-        return False
-    return True
+    def _await_reaction(self, connection: socket.socket) -> None:
+        # A host that reboots meanwhile resets the connection only when it gets a packet.
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)
+        with suppress(AttributeError):  # macOS lacks it
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
+        connection.sendall(_REQUEST)
+        readable = select.poll()
+        readable.register(connection, select.POLLIN)
+        while not self._is_closed and not readable.poll(1000 * _SLOW_S):
+            pass

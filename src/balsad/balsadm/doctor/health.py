@@ -9,7 +9,7 @@ Both follow the same steps. `scope.py` decides how much each step reads.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -56,6 +56,7 @@ def examine(
     root: str = "/",
     depth: Depth | None = None,
     new_addresses: Mapping[str, str] | None = None,
+    gone: Collection[str] = (),
 ) -> Examination:
     """Run the checks with these `ids`, by default all. This machine's files are read below `root`.
 
@@ -66,7 +67,7 @@ def examine(
     """
     if depth is None:
         depth = scope.survey_depth(ids) if inspects_hosts else Depth.LOCAL
-    survey = take_survey(sources, depth, new_addresses)
+    survey = take_survey(sources, depth, new_addresses, gone=gone)
     sources.output.end_progress()  # it no longer waits for a host
 
     facts, wanted = survey.facts, needs(ids)

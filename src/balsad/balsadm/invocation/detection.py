@@ -112,6 +112,8 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     )
     # Behind address translation, a peer URL does not show that its member is here.
     here = {member.server.name: "" for member in members if member.is_running}
+    if all(is_loopback(hostname_of(url)) for member in stored for url in member.peer_urls):
+        here |= {member.name: "" for member in stored}  # a loopback address is the host on which it was read
     connection = replace(given, endpoints=endpoints, detected=detected, ssh_by_member=here)
     return _with_files(connection, client_files(first.server, machine_of(MemberHost(name=first.server.name))))
 

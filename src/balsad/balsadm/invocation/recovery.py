@@ -168,7 +168,7 @@ class Recovery:
         self._host_surveys = HostSurveys()
         with surveying_once(self._host_surveys):
             self.context.announce_cluster()  # without a cluster file, this inspects the local host
-            report = examine(self.context, checks, depth=Depth.REPAIR, new_addresses=moved)
+            report = examine(self.context, checks, depth=Depth.REPAIR, new_addresses=moved, gone=answers.gone)
         if (
             report.failure is not None
             and report.failure.code == USAGE

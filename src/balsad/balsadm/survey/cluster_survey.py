@@ -48,12 +48,16 @@ class ClusterSurvey:
     """By member name. A member whose host was not selected for a visit is absent."""
 
 
-def take_survey(sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None) -> ClusterSurvey:
+def take_survey(
+    sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
+) -> ClusterSurvey:
     """Survey the cluster. `new_addresses` says, by member, where the operator has moved its host.
+
+    The operator has declared the members in `gone` lost, so the survey does not wait long for their hosts.
 
     Raises Problem only for what the operator must correct first, such as a wrong password.
     """
-    survey = survey_members(sources, depth, new_addresses)
+    survey = survey_members(sources, depth, new_addresses, gone=gone)
     if not depth.is_thorough or not survey.facts.members:
         return survey
     if survey.facts.repair is not None:  # no other data can be chosen while an operation is unfinished
@@ -68,9 +72,9 @@ def take_survey(sources: Sources, depth: Depth, new_addresses: Mapping[str, str]
 
 
 def survey_members(
-    sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, skipped: Collection[str] = ()
+    sources: Sources, depth: Depth, new_addresses: Mapping[str, str] | None = None, *, gone: Collection[str] = ()
 ) -> ClusterSurvey:
-    """Do what `take_survey` does, except for the copies. The hosts of the `skipped` members are not contacted."""
+    """Do what `take_survey` does, except for the copies."""
     session = sources.session
     members, failure = probe_endpoints(session)
     all_serve = failure is None and all(member.health.is_serving for member in members)
@@ -82,11 +86,11 @@ def survey_members(
     may_prompt = depth is Depth.REPAIR and _is_worth_a_password(sources, members, all_serve=all_serve)
     with visiting_hosts(depth, may_prompt=may_prompt) as renew_deadline:
         if failure is not None and may_find_members_elsewhere(failure):
-            known = find_members(sources, depth, skipped)
+            known = find_members(sources, depth, gone)
             members, failure = probe_known(session, known, failure)  # no failure if one of them supplies the list
         facts = facts_from_probes(sources, members, depth)
         renew_deadline()  # the search for the members may have used it up
-        visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, skipped)
+        visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
     facts = with_visits(facts, visits)
     if failure is not None:
         facts = _with_refused_access(sources, facts, members, failure)

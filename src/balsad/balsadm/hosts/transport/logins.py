@@ -13,7 +13,9 @@ import os
 import re
 import threading
 from collections import defaultdict
-from contextlib import closing
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -27,7 +29,7 @@ from balsad.balsadm.hosts.transport.ssh_config import Account, SshDestination, a
 from balsad.balsadm.hosts.transport.ssh_master import LoginError, Master
 from balsad.balsadm.hosts.transport.trial_logins import NEEDS_INPUT, TrialLogins
 
-CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
+_CONNECT_TIMEOUT: Final = "-oConnectTimeout=10"
 LOGIN_S: Final = 60.0
 _PROMPT_S: Final = 600.0
 _SUDO_ATTEMPTS: Final = 3
@@ -39,6 +41,23 @@ _NOT_LOST: Final = re.compile(
     r"|bad (owner|configuration)|connection (closed|reset) by (?!UNKNOWN|remote host|peer)"
 )
 """The host has responded, or the fault is in this machine's configuration."""
+_is_expected_lost: Final[ContextVar[bool]] = ContextVar("is_expected_lost", default=False)
+
+
+@contextmanager
+def expecting_lost_host() -> Iterator[None]:
+    """During the block, this thread's logins give a host only a second to respond."""
+    token = _is_expected_lost.set(True)
+    try:
+        yield
+    finally:
+        _is_expected_lost.reset(token)
+
+
+def login_options() -> list[str]:
+    """ssh takes the first value of an option."""
+    brief = ["-oConnectTimeout=1"] if _is_expected_lost.get() else []
+    return [*brief, *ATTENDANCE.batch_options, _CONNECT_TIMEOUT]
 
 
 class JumpError(LoginError):
@@ -186,7 +205,7 @@ class Logins:
             with ATTENDANCE.prompting() if may_prompt else self._trials.attempt(destination):
                 if ATTENDANCE.is_interrupted:
                     raise LoginError(destination, "interrupted")
-                options = [*ATTENDANCE.batch_options, CONNECT_TIMEOUT, *([] if may_prompt else ["-oBatchMode=yes"])]
+                options = [*login_options(), *([] if may_prompt else ["-oBatchMode=yes"])]
                 if may_prompt and "proxycommand" in destination.settings:
                     options = []  # the timeout would include the prompts of that command
                 master = login.master = Master(destination, jump)
@@ -231,7 +250,7 @@ def _may_ask() -> bool:
 
 
 def _run(master: Master, script: str, timeout_s: float) -> Completed:
-    command = [*master.client("-T", CONNECT_TIMEOUT), "sh"]
+    command = [*master.client("-T", _CONNECT_TIMEOUT), "sh"]
     with closing(Connection(command, launch=master.destination.account.launch())) as connection:
         return connection.call(Request(script, timeout_s))
 

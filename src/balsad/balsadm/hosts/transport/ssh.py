@@ -28,9 +28,9 @@ from balsad.balsadm.hosts.transport.interface import (
     describe_failure,
 )
 from balsad.balsadm.hosts.transport.logins import (
-    CONNECT_TIMEOUT,
     LOGIN_S,
     LOGINS,
+    login_options,
     refusal_in,
     refusal_of,
     sudo_error,
@@ -92,7 +92,7 @@ class SshTransport(Transport):
 
     def command(self) -> list[str]:
         # A terminal, which `RequestTTY force` would allocate, changes the bytes of both directions.
-        options = ["-T", *ATTENDANCE.batch_options, CONNECT_TIMEOUT, KEEPALIVE]
+        options = ["-T", *login_options(), KEEPALIVE]
         if (master := self.log_in()) is not None:
             return [*master.client(*options), "sh"]
         return ["ssh", *options, *([] if ATTENDANCE.may_prompt else ["-oBatchMode=yes"]), "--", self.address, "sh"]

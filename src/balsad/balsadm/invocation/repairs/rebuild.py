@@ -44,7 +44,7 @@ from balsad.balsadm.texts import Note
 def rebuild_cluster(launcher: Launcher, action: Rebuild) -> RestoreOrigin:
     """Returns where the new cluster's data came from."""
     if action.gone:  # the operator may have chosen that at a prompt
-        routes.expect_lost_hosts()
+        routes.wait_only_once(expects_lost_hosts=True)
     context, runner = launcher.context, launcher.start()
     if isinstance(action, RestoreCopy):
         return restore_cluster(launcher, action)
@@ -166,7 +166,7 @@ class _Services:
         gone = frozenset(self.action.gone)
         with closing(SilentContext(self.context)) as silent:
             try:
-                facts = survey_members(silent, Depth.ALL_HOSTS, skipped=gone).facts
+                facts = survey_members(silent, Depth.ALL_HOSTS, gone=gone).facts
             except Problem:  # The answer only adds a hint to a plan that the operator has asked for.
                 return False
         return Case(facts, Answers(gone=gone)).can_serve

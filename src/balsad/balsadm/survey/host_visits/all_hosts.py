@@ -7,6 +7,7 @@ of the members that do not serve, unless one of them is cut off from a cluster t
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import replace
 
 from balsad.balsadm.cluster.members import MemberStatus
@@ -14,6 +15,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.inspection import start_of
 from balsad.balsadm.hosts.survey_cache import surveying_once
+from balsad.balsadm.hosts.transport.logins import expecting_lost_host
 from balsad.balsadm.hosts.transport.machine import (
     on_all,
 )
@@ -36,13 +38,14 @@ def visit_hosts(
     statuses: Sequence[MemberStatus],
     depth: Depth,
     new_addresses: Mapping[str, str],
-    skipped: Collection[str],
+    gone: Collection[str],
 ) -> dict[str, Visit]:
     """Visit the hosts that this depth needs. Returns the visits by member name.
 
-    `new_addresses` is `--address`, by member name. The hosts of the `skipped` members are not contacted.
+    `new_addresses` is `--address`, by member name. `gone` are the members that the operator has declared lost.
     """
     session = sources.session
+    skipped = () if depth is Depth.REPAIR else gone  # `recover` looks for a blank machine in their place
     members = [member for member in facts.members if not member.is_zombie and member.name not in skipped]
     failing = [member for member in members if not member.health.is_serving]
     cut_off = [member for member in failing if member.health in (Health.PARTITIONED, Health.NO_QUORUM)]
@@ -50,13 +53,20 @@ def visit_hosts(
     needs_all = depth.is_thorough or (cut_off and facts.has_quorum)
     selected = members if needs_all else failing
     if facts.responding or not searches_hosts(session, depth):  # otherwise `find_members` has announced them
-        announce_visits(sources, depth, [member.peer_urls[0] for member in failing if member.peer_urls])
+        awaited = [member for member in failing if member.peer_urls and member.name not in gone]
+        announce_visits(sources, depth, [member.peer_urls[0] for member in awaited])
 
     cluster_id = statuses[0].cluster_id if statuses else 0  # without members, no data is checked
     data_check = DataCheck(output=sources.output, depth=depth, cluster_id=cluster_id, has_quorum=facts.has_quorum)
     examiner = HostExaminer(texts=sources.output.text, depth=depth, facts=facts, data_check=data_check)
+
+    def visit(member: MemberFacts) -> Visit:
+        is_lost = member.name in gone and member.health is Health.DOWN
+        with expecting_lost_host() if is_lost else nullcontext():
+            return _visit(session, examiner, member, new_addresses)
+
     with surveying_once():  # caches what is installed on each host
-        results = on_all(selected, lambda member: _visit(session, examiner, member, new_addresses))
+        results = on_all(selected, visit)
         visits = {member.name: visit for member, visit in zip(selected, results, strict=True)}
         for member in selected:
             if "ssh" in session.connection.host_settings(member.name) and _has_led_to_clone(member, visits):

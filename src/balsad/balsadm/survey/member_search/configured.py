@@ -34,7 +34,7 @@ def _server_at(session: ClusterSession, endpoint: str) -> EtcdServer | None:
     """Find the server whose settings name this endpoint: on the endpoint's host, or on one of the cluster file."""
     url = endpoint if "://" in endpoint else f"//{endpoint}"
     connection = session.connection
-    hosts = [configured_host(endpoint, [url], connection.host_settings(""))]
+    hosts = [configured_host(endpoint, [url], {})]  # a loopback address is this machine
     if connection.cluster is not None:
         for name in connection.cluster.settings.get("hosts", {}):
             hosts.append(configured_host(name, [url], connection.host_settings(name)))

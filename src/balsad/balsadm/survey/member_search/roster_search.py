@@ -185,11 +185,13 @@ def next_leads(
     members = known_members(evidence)
     urls = [url for url in evidence.endpoints_without(members) if hostname_of(url) not in gone]
     if members and any(ssh_to(hostname_of(url)) for url in evidence.endpoints if not url.startswith("unix")):
-        # A loopback lead would be looked for on that other host, which is a lead itself or has been declared gone.
+        # The members are on several hosts, so a loopback address is only a second one of this machine's member.
         urls = [url for url in urls if not is_loopback(hostname_of(url))]
     found_names = {member.name for member in members} | {data.host.name for data in evidence.data if data.is_exact}
     kinds = [
         members,
+        # A list from the others may explain a host that is off, so that nothing waits for it.
+        [_endpoint_as_lead(url) for url in urls if not routes.is_unreachable(url)],
         [_endpoint_as_lead(url) for url in urls],
         [KnownMember(name=name) for name in evidence.host_names if name not in found_names],
     ]
@@ -245,6 +247,8 @@ class RunningPod:
 def read_host(session: ClusterSession, evidence: RosterEvidence, lead: KnownMember) -> ReadHost | RunningPod | Problem:
     """Read the data directories to which a lead points, or return why that has failed. It can run in a thread."""
     settings = session.connection.host_settings(lead.name)
+    if lead.name in evidence.endpoints:  # it leads to its own host, which for a loopback address is this machine
+        settings["endpoints"] = lead.name
     installation = inspect_installation(replace(lead, name=lead.name or lead.id), settings)
     if isinstance(installation.problem, HostUnreachable):
         return installation.problem

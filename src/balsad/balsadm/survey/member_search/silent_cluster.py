@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.cluster.members import MemberStatus, probe_members
 from balsad.balsadm.cluster.session import ClusterSession
@@ -34,7 +35,8 @@ def find_members(sources: Sources, depth: Depth, gone: Collection[str] = ()) -> 
     from balsad.balsadm.survey.member_search.configured import configured_members
     from balsad.balsadm.survey.member_search.roster import take_roster
 
-    announce_visits(sources, depth, session.connection.endpoints)
+    urls = session.connection.endpoints
+    announce_visits(sources, depth, [url for url in urls if not (gone and routes.is_unreachable(url))])
     with suppress(Problem, OSError):  # the visit to each member's host follows, and reports what cannot be read there
         roster = take_roster(session, ClusterClient(session.client, session.loop, session), gone)
         if roster.membership.members:
