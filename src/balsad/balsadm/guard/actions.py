@@ -323,7 +323,10 @@ class Actions:
             if due.action == COMPACTION:
                 outcome = self._compact(due.revision)
             else:
-                outcome = self._run_command(_command(due, "--yes").words, lock)
+                # The name may belong to another member by the time that the command runs.
+                lost_id = next((voter.id for voter in before.voters if voter.name == due.about), due.about)
+                selected = replace(due, about=lost_id) if due.action == MEMBER else due
+                outcome = self._run_command(_command(selected, "--yes").words, lock)
             self._finish(log, action, self._verify(due.about, before, outcome))
 
     def _preflight(self, facts: ClusterView, due: Decision) -> str:

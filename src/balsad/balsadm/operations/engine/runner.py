@@ -59,6 +59,7 @@ from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.operations.engine.removal import describe_removals
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
     GOAL,
@@ -170,6 +171,7 @@ class Runner:
         if earlier is not None:
             with self.output.findings_as("cost"):
                 self.output.find("abandons-operation", about=earlier.id)
+        self.output.add_cost(*describe_removals(operation))
         if (displacement := operation.displacement()) is not None:
             FileAccess(self.output, self.confirm).retry_with_files(partial(data_gate.announce, displacement))
             journal.facts = journal.facts | data_gate.facts  # the steps may depend on the statement

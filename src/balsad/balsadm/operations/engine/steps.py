@@ -30,7 +30,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.engine.data_gate import DataGate, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import Goal
@@ -58,6 +58,22 @@ class StepState(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class Removal:
+    """A member that leaves the cluster, as the plan shows it. removal.py removes no other."""
+
+    member_id: int
+    peer_urls: tuple[str, ...]
+    """Empty if the journal of an earlier release lacks them."""
+
+    @property
+    def places(self) -> dict[str, str]:
+        return {"member_id": f"{self.member_id:x}", "address": ", ".join(map(hostname_of, self.peer_urls[:1])) or "-"}
+
+    def fits(self, member_id: int, peer_urls: set[str]) -> bool:
+        return member_id == self.member_id and (not self.peer_urls or not peer_urls.isdisjoint(self.peer_urls))
+
+
+@dataclass(frozen=True, slots=True)
 class Step:
     """`do` returns the updated plan, or None."""
 
@@ -75,6 +91,8 @@ class Step:
     """The members that it starts for later steps. Resuming starts those that have stopped since."""
     is_listed: bool = True
     """False for a preparation that changes nothing of the operator's. It counts as a part of the next listed step."""
+    removes: Removal | None = None
+    """The runner shows it with the plan."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from balsad.balsadm.base.addresses import address_of
@@ -15,10 +15,10 @@ from balsad.balsadm.hosts.model.host import DEFAULT_PROGRAM_DIR, MemberHost, hos
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.data_gate import Displacement
+from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.rolling import RollingOperation
 from balsad.balsadm.texts import Note
 from balsad.client.messages import Member
-from balsad.errors import MemberNotFoundError
 
 P = TypeVar("P")
 
@@ -70,18 +70,10 @@ class MembershipChange(RollingOperation[P]):
         return list(cluster.run(cluster.client.cluster.members(timeout=cluster.timeout_s)).members)
 
     def remove_member(self, member_id: int) -> None:
-        """A request may time out and succeed all the same, so the member list decides."""
-        cluster = self.cluster
-
-        def attempt() -> bool | None:
-            if all(member_id != member.ID for member in self.listed()):
-                return True
-            with suppress(MemberNotFoundError):
-                cluster.run(cluster.client.cluster.remove(member_id, timeout=cluster.timeout_s))
-            return None
-
-        cluster.until("member remove", attempt)
-        record_progress(self.runtime.session, cluster)
+        """Remove it, and record the members once the list shows that."""
+        remove_member(self, member_id)
+        self.cluster.until("member remove", lambda: all(member_id != member.ID for member in self.listed()) or None)
+        record_progress(self.runtime.session, self.cluster)
 
     def decommission(self, host: MemberHost, member_id: int) -> None:
         """Stop a removed member, keep it from starting again, and move its data aside."""

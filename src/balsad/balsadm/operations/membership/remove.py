@@ -28,7 +28,7 @@ from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import BACKUP, transfer_leadership
-from balsad.balsadm.operations.engine.steps import Outcome, Step
+from balsad.balsadm.operations.engine.steps import Outcome, Removal, Step
 from balsad.balsadm.operations.membership.change import (
     MembershipChange,
     tolerance_note,
@@ -45,6 +45,7 @@ from balsad.balsadm.texts import Note
 class RemovePlan:
     member: str
     member_id: int
+    peer_urls: tuple[str, ...] = ()
     client_urls: tuple[str, ...]
     host: MemberHost | None
     """None if the host is lost, or the member has never started."""
@@ -72,6 +73,7 @@ def plan_remove(session: ClusterSession, output: Reporter, name: str, *, is_gone
     return RemovePlan(
         member=member.name,
         member_id=member.member.ID,
+        peer_urls=tuple(member.member.peerURLs),
         client_urls=tuple(member.member.clientURLs),
         host=host,
         endpoints=working_endpoints(others),
@@ -173,6 +175,7 @@ class RemoveMember(MembershipChange[RemovePlan]):
     def steps(self) -> list[Step]:
         host, places = self.plan.host, {"member": self.plan.member}
         disruption = Disruption(name=self.plan.member, member_id=self.plan.member_id, removes=True)
+        removal = Removal(self.plan.member_id, self.plan.peer_urls)
         steps = [
             Step(
                 "member-backup",
@@ -180,7 +183,7 @@ class RemoveMember(MembershipChange[RemovePlan]):
                 {"path": self.journal.path(BACKUP)},
                 saves=self.journal.path(BACKUP),
             ),
-            Step("member-remove", self._remove, places, disruption),
+            Step("member-remove", self._remove, places, disruption, removes=removal),
         ]
         if host is not None:
             places = places | {"host": host.place, "aside": self._aside}

@@ -32,9 +32,10 @@ from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data
+from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, StepState, facts_of
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.recover.member_exchange import add_member, find_at, promote_learner, remove_member
+from balsad.balsadm.operations.recover.member_exchange import add_member, find_at, promote_learner
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.operations.recover.partitions import can_test_connections
 from balsad.balsadm.survey.member_search.member_hosts import has_data
@@ -100,7 +101,7 @@ class LaterMembers:
     def _add_with_empty_data(self, host: MemberHost, learner: Member | None) -> int:
         rebuild, cluster, plan = self._rebuild, self._cluster, self._rebuild.plan
         if learner is not None:  # the leader may remember a log that the host no longer has
-            remove_member(cluster, learner.ID)
+            remove_member(rebuild, learner.ID)
         self._retire_own_learner(host)
         member_id = add_member(cluster, host.peer_urls, is_learner=True)
         self._record(replace(plan, added_ids={**plan.added_ids, host.name: member_id}))
@@ -127,7 +128,7 @@ class LaterMembers:
         if listed is not None and not listed.isLearner:
             return  # the promotion has succeeded after all
         if listed is not None:
-            remove_member(self._cluster, listed.ID)
+            remove_member(self._rebuild, listed.ID)
         with suppress(Problem):  # its failure has been reported, and the next attempt repeats this
             self._retire_own_learner(host)
 

@@ -1,4 +1,4 @@
-"""The changes to the member list that replace a member, or add one to a rebuilt cluster.
+"""Adds a member in place of one that engine/removal.py has removed, or to a rebuilt cluster.
 
 A request may time out and still be applied, so each attempt reads the list first. `cluster.until` repeats an
 attempt until it returns a result. All functions but `find_at` raise Problem.
@@ -11,19 +11,7 @@ from contextlib import suppress
 
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.client.messages import Member
-from balsad.errors import MemberNotFoundError, MemberNotLearnerError
-
-
-def remove_member(cluster: ClusterClient, member_id: int) -> None:
-    """Remove an ID if it is listed."""
-
-    def remove() -> bool:
-        if any(member_id == member.ID for member in _members(cluster)):
-            with suppress(MemberNotFoundError):
-                cluster.run(cluster.client.cluster.remove(member_id, timeout=cluster.timeout_s))
-        return True
-
-    cluster.until("member remove", remove)
+from balsad.errors import MemberNotLearnerError
 
 
 def add_member(cluster: ClusterClient, peer_urls: Sequence[str], *, is_learner: bool, old_id: int = 0) -> int:

@@ -32,6 +32,8 @@ class MemberPlan:
     member: str
     old_id: int
     """The ID that is removed, or NOT_LISTED."""
+    old_peer_urls: tuple[str, ...] = ()
+    """Where that ID is listed, if that is not `peer_urls`, because the member moves to another host."""
     is_learner: bool
     """Whether it is added as a learner: it was one, or it was not listed."""
     host: MemberHost

@@ -87,6 +87,7 @@ class MemberPlanner:
         plan = MemberPlan(
             member=old.name,
             old_id=old_id,
+            old_peer_urls=() if set(old.member.peerURLs) & set(host.peer_urls) else tuple(old.member.peerURLs),
             # An additional voter would raise the quorum before it can vote, so it joins as a learner.
             is_learner=old.member.isLearner or old_id == NOT_LISTED,
             host=host,

@@ -6,8 +6,11 @@ import re
 from collections.abc import Sequence
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.release import numbers
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.gate import Disruption
@@ -35,6 +38,9 @@ def find_member(seen: Sequence[MemberStatus], name: str, peer_url: str = "") -> 
         # The repair would stop that member's etcd and mistake it for the new member.
         if address_of(peer_url) in map(address_of, peer.member.peerURLs):
             raise Problem("address-of-another", code=REFUSED, name=member.name, url=peer_url, other=peer.name)
+    if peer_url and _is_another_server(member, peer_url, is_added=len(peers) < len(others)):
+        facts = {"name": member.name, "url": peer_url, "listed": ", ".join(member.member.peerURLs)}
+        raise Problem("name-duplicate", code=REFUSED, **facts).suggest(balsadm("recover"))
     gate.require_quorum(seen, Disruption(name=member.name, member_id=member.member.ID))
     gate.refuse_finalizing(seen, others, member.name)
     _require_addable(member.name, peers)
@@ -48,6 +54,15 @@ def has_name_or_id(member: MemberStatus, text: str) -> bool:
 def is_nameless_at(member: MemberStatus, peer_url: str) -> bool:
     """Whether it was added at this URL, and has never started: a member publishes its name at its first start."""
     return not member.member.name and peer_url in member.member.peerURLs
+
+
+def _is_another_server(member: MemberStatus, peer_url: str, *, is_added: bool) -> bool:
+    """Whether the member runs, and is not the server at this URL. `is_added`: the URL has an entry of its own."""
+    is_down = member.health in (Health.STOPPED, Health.DOWN, Health.UNSTARTED, Health.FOREIGN)
+    if is_down or peer_url in member.member.peerURLs:
+        return False
+    own_urls = (*member.member.peerURLs, *member.member.clientURLs)
+    return is_added or hostname_of(peer_url) not in map(hostname_of, own_urls)
 
 
 def _require_addable(name: str, peers: Sequence[MemberStatus]) -> None:

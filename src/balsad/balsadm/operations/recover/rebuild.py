@@ -260,7 +260,8 @@ class RebuildPlanner:
 
     def _refuse_expired_certificates(self, old_cluster: Membership) -> None:
         """An expired certificate would explain the outage, and would also stop the new cluster."""
-        members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in old_cluster.members]
+        present = [member for member in old_cluster.members if member.name not in self.request.action.gone]
+        members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in present]
         self.services.refuse_expired_certificates([MemberStatus(member) for member in members])
 
     def _make_data(self, plan: ClusterPlan, source: SourceFile) -> ClusterPlan:

@@ -36,9 +36,10 @@ from balsad.balsadm.operations.engine.data_gate import LOST_WRITES, Displacement
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
-from balsad.balsadm.operations.engine.steps import Operation, Outcome, Step
+from balsad.balsadm.operations.engine.removal import remove_member
+from balsad.balsadm.operations.engine.steps import Operation, Outcome, Removal, Step
 from balsad.balsadm.operations.recover.control_planes import advise_restart_of_clients
-from balsad.balsadm.operations.recover.member_exchange import add_member, promote_learner, remove_member
+from balsad.balsadm.operations.recover.member_exchange import add_member, promote_learner
 from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
 from balsad.balsadm.operations.recover.new_data import write_empty_archive
 from balsad.balsadm.survey.table.actions import RecoverMember
@@ -128,7 +129,10 @@ class ReplaceMember(Operation[MemberPlan]):
         backup = self.journal.path(BACKUP)
         disruption = Disruption(name=plan.member, member_id=plan.old_id)
         back_up = Step(MemberStep.BACK_UP, self._back_up, {"path": backup}, saves=backup)
-        exchange = Step(MemberStep.EXCHANGE if plan.was_listed else MemberStep.ADD, self._exchange, text_fields)
+        exchange = Step(MemberStep.ADD, self._exchange, text_fields)
+        if plan.was_listed:
+            removal = Removal(plan.old_id, plan.old_peer_urls or plan.peer_urls)
+            exchange = Step(MemberStep.EXCHANGE, self._exchange, text_fields, removes=removal)
         make = Step(MemberStep.MAKE, self._make_data, text_fields)
         if plan.script_dir:  # the operator stops and starts the member
             write = Step(
@@ -201,7 +205,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def _exchange(self) -> MemberPlan:
         plan = self.plan
-        remove_member(self.cluster, plan.old_id)
+        remove_member(self, plan.old_id)
         new_id = add_member(self.cluster, plan.peer_urls, is_learner=plan.is_learner, old_id=plan.old_id)
         return replace(plan, new_id=new_id)
 

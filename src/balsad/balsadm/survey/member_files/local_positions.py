@@ -14,6 +14,7 @@ from balsad.balsadm.survey.member_files.auth_and_leases import StateMark, Stored
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.log_summary import LogSummary, summarize_log
 from balsad.balsadm.survey.member_files.member_list import StoredMembers, hex_ids, stored_members, with_raft_voters
+from balsad.balsadm.survey.member_files.published_names import with_published
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision
 from balsad.server.env import Disk
 from balsad.server.env.real import real_env
@@ -126,7 +127,8 @@ def read_local_log(disk: Disk, name: str, wal_dir: str, db: DbState, since: int 
 def _with_raft_roles(position: DataPosition, db: DbState, log: LogSummary) -> DataPosition:
     """Take the roles from Raft's configuration: as the db file and the last snapshot have it, and its later changes."""
     snapshot = log.start.conf_state or ConfState()
-    members = with_raft_voters(position.members, log.changed_ids(ConfChangeType.ADD_NODE))
+    members = with_published(position.members, log.published)
+    members = with_raft_voters(members, log.changed_ids(ConfChangeType.ADD_NODE))
     learners = db.stored.raft_learners | hex_ids(snapshot.learners) | log.changed_ids(ConfChangeType.ADD_LEARNER_NODE)
     unlisted_voters = hex_ids(snapshot.voters) - {member.id for member in members} - position.removed
     return replace(position, members=members, has_known_roles=_learner_ids(members) <= learners and not unlisted_voters)

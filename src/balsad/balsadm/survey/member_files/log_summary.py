@@ -29,7 +29,7 @@ from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_
 from balsad.server.storage.wal.replay import Decoder, Replay
 from balsad.server.storage.wal.replay import replay as replay_log
 from balsad.server.storage.wal.segments import segments_from
-from balsad.server.v2store import is_of_clients, request_in
+from balsad.server.v2store import Request, is_of_clients, request_in
 
 _KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
 _AUTH_READS: Final = ("_get", "_list", "_status")
@@ -71,6 +71,8 @@ class LogSummary:
     discarded: Mapping[int, int]
     """The checksums of the writes that --force-new-cluster has cut off."""
     has_v2_writes: bool
+    published: Mapping[str, str]
+    """What the cluster itself has written to the v2 tree, by path."""
 
     def term_starts(self) -> tuple[tuple[int, int], ...]:
         """Return the index and the term of each entry that begins a term."""
@@ -141,6 +143,7 @@ def summarize_log(disk: Disk, wal_dir: str, *, was_always_alone: bool, since: in
         checksums=requests.checksums,
         discarded=requests.discarded,
         has_v2_writes=requests.has_v2_writes,
+        published=requests.published,
     )
 
 
@@ -163,6 +166,7 @@ class _RequestRecorder:
         self.checksums: dict[int, int] = {}
         self.discarded: dict[int, int] = {}
         self.has_v2_writes = False
+        self.published: dict[str, str] = {}
         self._snapshot_index = snapshot_index
         self._was_always_alone = was_always_alone
         self._last_index = 0
@@ -177,8 +181,11 @@ class _RequestRecorder:
         self.checksums[entry.index] = zlib.crc32(entry.data)
         if (write := _write_in(entry)) is not None:
             self.writes[entry.index] = write
-        elif not self.has_v2_writes:
-            self.has_v2_writes = _sets_v2_key(entry)
+        elif (request := _v2_write_in(entry)) is not None:
+            if is_of_clients(request):
+                self.has_v2_writes = True
+            else:
+                self.published[request.path] = request.val
         return Entry(entry.type, entry.term, entry.index, b"")
 
     def _forget_replaced(self, entry: Entry) -> None:
@@ -221,9 +228,9 @@ def _write_in(entry: Entry) -> LoggedWrite | None:
     return None
 
 
-def _sets_v2_key(entry: Entry) -> bool:
+def _v2_write_in(entry: Entry) -> Request | None:
     try:
         request = request_in(entry.data)
     except (WireError, DecodeError):  # no member can have applied it
-        return False
-    return request is not None and request.method in ("PUT", "POST") and is_of_clients(request)
+        return None
+    return request if request is not None and request.method in ("PUT", "POST") else None

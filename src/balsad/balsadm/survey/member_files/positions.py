@@ -41,6 +41,7 @@ from balsad.balsadm.survey.member_files.local_positions import (
     read_log_end,
 )
 from balsad.balsadm.survey.member_files.member_list import read_stored_members, stored_members
+from balsad.balsadm.survey.member_files.published_names import read_published, with_published
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb, read_db
 from balsad.errors import RequestError
 from balsad.server.env.real import real_env
@@ -120,6 +121,9 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
         with tempfile.TemporaryDirectory(dir=directory) as copy:
             position = fetch_recent_log(host, db, copy)
     position = replace(position or _with_log(host, db, directory), fingerprint=fingerprint)
+    if position.begins and not all(member.own_name for member in position.members):
+        published = read_published(host, position.members, directory)
+        position = replace(position, members=with_published(position.members, published))
     if position.has_log and not position.db_reason:
         _position_cache[key] = position
     else:

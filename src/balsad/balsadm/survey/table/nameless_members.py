@@ -5,6 +5,7 @@
     its host was not visited, or its data not opened       `recover`, which reads more
     its host rejects the login                             get access
     its host is unreachable, or has no server              offer to remove the entry; its URL may be mistyped
+    the server there has the name of another member        rename it, or remove the entry
     an error has ended its first start                     correct that, and start it
     the server there has damaged or foreign data           `recover member`
     it runs, and has served or its files are unreadable    show its log
@@ -17,7 +18,7 @@ An offer runs only once the operator has confirmed it. A stranger is a server of
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from balsad.balsadm.survey.readings.cluster import MemberFacts
@@ -43,10 +44,10 @@ from balsad.balsadm.survey.table.unexamined import ask_for_access_first
 def unstarted(case: Case) -> Iterator[Situation]:
     """Decide about each member that the list has without a client URL, and usually without a name."""
     for member in case.having(Condition.UNSTARTED):
-        yield _nameless_member(member)
+        yield _nameless_member(member, [other for other in case.facts.members if other is not member])
 
 
-def _nameless_member(member: MemberFacts) -> Situation:
+def _nameless_member(member: MemberFacts, others: Sequence[MemberFacts]) -> Situation:
     """Judge by what is on the member's host, because a missing name does not prove that it has never started.
 
     Members that have restarted empty list the one that still has the data without a name. So do some upgraded ones.
@@ -64,6 +65,11 @@ def _nameless_member(member: MemberFacts) -> Situation:
         name = member.stranger.name
     if not name:  # no server was found at its address
         return offered(removal, SituationId.UNSTARTED, member.name)
+
+    for other in others:
+        if name in (other.name, other.host.installed_name):  # `recover member NAME` would replace that member
+            facts = {"variant": "namesake", "name": name, "host": host.host, "other": ", ".join(other.peer_urls)}
+            return Situation(SituationId.UNJOINED, names, RECOVER, removal.line, facts=facts)
 
     joining = RecoverMember(name, member.peer_urls[0])
     if host.has_died_before_joining and host.bootstrap is not None:

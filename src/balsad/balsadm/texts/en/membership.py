@@ -76,6 +76,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.host-repeated": '"{text}" repeats a member name or an address in --hosts.',
     "problem.member-exists": "The cluster already has a member {name}. Nothing was changed. To replace its data, use `balsadm recover member NAME`.",
     "problem.member-ambiguous": "Several members are named {name}. Use one of their IDs instead: {ids}",
+    "problem.name-duplicate": "The name {name} fits two servers: the running member at {listed}, and the one at {url}. Nothing was changed. Give the second one a name of its own, in its settings `name` and `initial-cluster`. If it is meant to replace the first, stop that one.",
+    "problem.removal-unplanned": "The member {member_id} at {urls} was not removed, because the plan has not shown that ID at that address.",
     "problem.membership-unhealthy": "{member} is not healthy ({state}), so it is not safe to change the membership. Repair it first (`{next}`), or remove it with `balsadm member remove NAME`.",
     "problem.peer-url-local": "Another host cannot reach {member} at its peer URL {url}. Nothing was changed. First run `balsadm member move {member} --to ADDRESS`.",
     "problem.last-member": "{name} is the only voting member and cannot be removed. Nothing was changed.",

@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.mounts-running-volume": "{about} is running, and this command needs its files, so it mounts its volume in a helper pod. Under SELinux, that can lock etcd out of its data until the pod restarts. A dry run does not mount it.",
     "step.mount-running": "mount the volumes of these running members in helper pods: {members}",
     "operation.files-unread": "The volumes of {members} are in use, so this plan relies on what those members report. Their files are checked after the stop. If more would be lost than this plan says, no data is moved, and you are asked again.",
+    "operation.removes": "This removes the member {member_id} on {address}.",
     "problem.helper-image": "The helper pod for {pod} cannot run the image {image}: {reason}. Set `helper-image` under [clusters.NAME.kubernetes] in the cluster file to a BusyBox image that the nodes can pull.",
     "problem.helper-pending": "Cannot start a helper pod on the volume of {pod}: {reason}. Only if that volume is permanently lost, get an empty one with `{delete}`, and repeat this command. To rebuild the cluster without this member, pass --gone {pod} to `balsadm recover quorum` or `balsadm restore`. ¶For details: {command}",
     "problem.pod-without-claim": "{path} in the pod {pod} is not on a persistent volume claim, so balsadm cannot put data there, and a restart may erase it. Nothing was changed. Take a backup, and enable persistence in the chart.",

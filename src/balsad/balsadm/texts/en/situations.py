@@ -221,6 +221,8 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.unjoined": "If it is not needed: {command}",
     "situation.unjoined.error": "{members} has no data that needs a repair. ¶Correct that error, and start it:",
     "otherwise.unjoined.error": "If it still does not join: {command}",
+    "situation.unjoined.namesake": "The etcd on {host} has a duplicate name: {name} is already the member at {other}. Give it a name of its own, in its settings `name` and `initial-cluster`. ¶Then:",
+    "otherwise.unjoined.namesake": "If it is not needed: {command}",
     "situation.zombie": "¶Do not recover it; remove it:",
     "situation.replacement": "¶Install {members} on its new host:",
     "situation.removed": "¶If {members} should be a member again:",

@@ -76,6 +76,8 @@ TEXTS: Final[dict[str, str]] = {
     "problem.host-repeated": "--hosts 中的“{text}”与其他成员的名称或地址重复。",
     "problem.member-exists": "集群中已有成员 {name}，未做任何更改。如需替换其数据，请使用 `balsadm recover member NAME`。",
     "problem.member-ambiguous": "有多个成员名为 {name}。请改用其 ID：{ids}",
+    "problem.name-duplicate": "名称 {name} 对应两个服务端：在 {listed} 运行的成员，以及位于 {url} 的服务端。未做任何更改。请在后者的 `name` 和 `initial-cluster` 设置中为它另取名称。如果它是用来替换前者的，请先停止前者。",
+    "problem.removal-unplanned": "未移除位于 {urls} 的成员 {member_id}，因为计划中没有显示该地址上的这个 ID。",
     "problem.membership-unhealthy": "{member} 不健康（{state}），此时更改成员不安全。请先修复（`{next}`），或用 `balsadm member remove NAME` 将其移除。",
     "problem.peer-url-local": "其他主机无法通过 peer URL {url} 访问 {member}。未做任何更改。请先运行 `balsadm member move {member} --to ADDRESS`。",
     "problem.last-member": "{name} 是唯一的投票成员，不能移除。未做任何更改。",

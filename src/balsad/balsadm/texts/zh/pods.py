@@ -39,6 +39,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.mounts-running-volume": "{about} 正在运行，而本命令需要它的文件，因此会在辅助 Pod 中挂载它的卷。在 SELinux 下，这可能使 etcd 在 Pod 重启前无法访问自己的数据。试运行不会挂载。",
     "step.mount-running": "在辅助 Pod 中挂载以下运行中成员的卷：{members}",
     "operation.files-unread": "{members} 的卷正在使用中，因此本计划依据这些成员自己报告的状态。停止后会检查它们的文件。如果将丢失的写入多于本计划所述，则不会移动任何数据，并会再次请你确认。",
+    "operation.removes": "将移除位于 {address} 的成员 {member_id}。",
     "problem.helper-image": "{pod} 的辅助 Pod 无法运行镜像 {image}：{reason}。请在集群文件的 [clusters.NAME.kubernetes] 下把 `helper-image` 设为节点能够拉取的 BusyBox 镜像。",
     "problem.helper-pending": "无法在 {pod} 的卷上启动辅助 Pod：{reason}。仅当该卷已永久丢失时，才用 `{delete}` 换一个空卷，然后重新运行本命令。若要在没有该成员的情况下重建集群，请给 `balsadm recover quorum` 或 `balsadm restore` 加上 --gone {pod}。¶查看详情：{command}",
     "problem.pod-without-claim": "Pod {pod} 中的 {path} 不在持久卷声明（PVC）上，balsadm 无法向其写入数据，重启也可能清空它。未做任何更改。请先备份，再在 chart 中启用持久化。",

@@ -221,6 +221,8 @@ TEXTS: Final[dict[str, str]] = {
     "otherwise.unjoined": "如果不再需要它：{command}",
     "situation.unjoined.error": "{members} 没有需要修复的数据。¶请纠正该错误，然后启动它：",
     "otherwise.unjoined.error": "如果它仍然无法加入：{command}",
+    "situation.unjoined.namesake": "{host} 上的 etcd 名称重复：{name} 已是位于 {other} 的成员。请在它的 `name` 和 `initial-cluster` 设置中另取名称。¶然后：",
+    "otherwise.unjoined.namesake": "如果不再需要它：{command}",
     "situation.zombie": "¶不要修复它，请将其移除：",
     "situation.replacement": "¶请在新主机上安装 {members}：",
     "situation.removed": "¶如果 {members} 应当重新成为成员：",
