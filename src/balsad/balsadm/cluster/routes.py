@@ -274,11 +274,11 @@ class _ImpatientLoop(_WrappedLoop):
         from balsad.client.loops import sleep
         from balsad.client.socket_protocol import Wire
 
-        while self._silent.is_watched(host, port):
-            self._silent.require_not_silent(host, port)
-            await sleep(self._loop, _POLL_S)
         protocol, has_failed = factory(), threading.Event()
         if isinstance(protocol, Wire):  # the test of a port has a short timeout of its own
+            while self._silent.is_watched(host, port):
+                self._silent.require_not_silent(host, port)
+                await sleep(self._loop, _POLL_S)
             protocol.connection.loop = self._loop
             self._silent.watch_if_slow(host, port, lambda: protocol.connection.ready or has_failed.is_set())
         try:
