@@ -32,5 +32,6 @@ def test_a_patch_is_applied_only_to_a_copy_of_the_file_that_it_was_made_for(tmp_
 
     db.write_bytes(content)
     assert stage_patched(host, "stamp", patch, DB_ID)
-    assert revision_of(str(tmp_path / f"repair.stamp/db.{DB_ID}")) > 1_000_000_000
+    (staged,) = tmp_path.glob(f"repair.stamp/db.{DB_ID}*")
+    assert revision_of(str(staged)) > 1_000_000_000
     assert db.read_bytes() == content

@@ -14,12 +14,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.plain import of_plain, to_plain
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
 RECORD_NAME: Final = "balsad-settled"
-_SCRIPT: Final = load_script(__name__, "data_origin.sh")
+_SCRIPT: Final = PERSIST + load_script(__name__, "data_origin.sh")
 _FORMAT: Final = 1
 
 

@@ -1,6 +1,6 @@
 """Makes a new db file on a member's host from the one that it has, so that only the changed pages are sent.
 
-    DATA_DIR/member/snap/db --cp--> DATA_DIR/repair.STAMP/db.ID <--dd-- the patch
+    DATA_DIR/member/snap/db --cp--> DATA_DIR/repair.STAMP/db.ID.BOOT <--dd-- the patch
 
 The result is staged, like a file from staging.py. The member's own file is only read. A patch is a tar.gz file with:
 

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import Final
 
-from balsad.balsadm.hosts.directories import free_bytes
+from balsad.balsadm.hosts.directories import PERSIST, free_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.placement import DATA_LOCK
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
-_SCRIPT: Final = DATA_LOCK + load_script(__name__, "defragmentation.sh")
+_SCRIPT: Final = PERSIST + DATA_LOCK + load_script(__name__, "defragmentation.sh")
 
 
 def available_bytes(host: MemberHost) -> int | None:

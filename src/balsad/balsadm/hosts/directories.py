@@ -51,11 +51,11 @@ def sizes_beside(machine: Machine, paths: Sequence[str]) -> dict[str, int]:
 
 
 def remove_tree(machine: Machine, path: str) -> None:
-    machine.run(_SCRIPT.call("rm", "-rf", path), timeout_s=DISK_WORK_S)
+    machine.run(_SCRIPT.call("remove_durably", "-rf", path), timeout_s=DISK_WORK_S)
 
 
 def make_directory(machine: Machine, path: str) -> None:
-    machine.run(_SCRIPT.call("mkdir", "-p", path))
+    machine.run(_SCRIPT.call("make_directory", path))
 
 
 def fetch_by_suffix(machine: Machine, source: str, suffix: str, directory: str) -> None:

@@ -17,9 +17,9 @@ from balsad.balsadm.hosts.model.file_change import FileChange, text_digest
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
-_SCRIPT: Final = load_script(__name__, "files.sh")
+_SCRIPT: Final = load_script(__name__, "persist.sh") + load_script(__name__, "files.sh")
 _SYNC_S: Final = 600
-"""An old `sync` waits for all disks of the host."""
+"""A sync can wait for other files on the same disk."""
 START_MARK: Final = "# balsadm"
 """Ends the lines that each start of a static pod rewrites. They are not part of the text that is read and changed."""
 _MARKED_LINE: Final = re.compile(rf"(?m)^ +(?:annotations:|balsad/started: \S+) {START_MARK}\n")
@@ -161,7 +161,7 @@ def apply_change(machine: Machine, change: FileChange, stamp: str, *, at: str = 
         staged = f"{path}.new-{stamp}"
         machine.run(_SCRIPT.call("copy_file", change.template, staged))
         write_file(machine, staged, new, stamp, kept=staged)
-        machine.run(_SCRIPT.call("mv", staged, path))
+        machine.run(_SCRIPT.call("rename_durably", staged, path))
     else:
         write_file(machine, path, new, stamp, kept=kept)
 
@@ -183,7 +183,7 @@ def undo_change(machine: Machine, change: FileChange, stamp: str, *, at: str = "
     if current != change.new_sha256:
         raise Problem("file-changed", code=REFUSED, host=machine.place, path=change.path)
     if not change.old_sha256:
-        machine.run(_SCRIPT.call("rm", path))
+        machine.run(_SCRIPT.call("remove_durably", "-f", path))
         return
     kept = kept or kept_path(path, stamp)
     old = read_file(machine, kept)

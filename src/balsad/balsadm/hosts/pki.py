@@ -7,10 +7,11 @@ from collections.abc import Sequence
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
-_SCRIPT: Final = load_script(__name__, "pki.sh")
+_SCRIPT: Final = PERSIST + load_script(__name__, "pki.sh")
 
 
 def read_pem(machine: Machine, path: str) -> str:
@@ -58,7 +59,7 @@ def sign(machine: Machine, key_path: str, data: bytes, *, is_raw: bool) -> bytes
 
 
 def generate_key(machine: Machine, path: str, owner: str, options: Sequence[str]) -> None:
-    """Does nothing if the file exists. `options` are those of `openssl genpkey`."""
+    """Does nothing if the key exists. `options` are those of `openssl genpkey`."""
     machine.run(_SCRIPT.call("generate_key", path, owner, *options))
 
 

@@ -7,13 +7,14 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.settings import SERVER_NAME
 from balsad.balsadm.hosts.survey_cache import run_once
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, Machine
 from balsad.balsadm.hosts.transport.script import load_script
 
-_SCRIPT: Final = load_script(__name__, "programs.sh")
+_SCRIPT: Final = PERSIST + load_script(__name__, "programs.sh")
 _INSTALLED: Final = re.compile(r"/etcd-\d{8}-\d{6}(_[0-9a-f]{8})?/etcd$")
 _REJECTED_FLAG: Final = re.compile(r"(?:not defined:|for flag|for) -([\w-]+)")
 _PROGRAM_FILE: Final = re.compile(r"\A\x7fELF|^from balsad[. ]|^balsad_script=", re.MULTILINE)

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Since when a member has had its data, and balsadm's record in it.
+# Since when a member has had its data, and balsadm's record in it. Needs persist.sh.
 
 # DATA-DIR WAL-DIR RECORD
 read_origin() {
@@ -22,4 +22,5 @@ write_record() {
     rm -f "$1"
     cat > "$1"
     chown -h "$(stat -L -c %u:%g "${1%/*}")" "$1" 2> /dev/null || :
+    persist "$1"
 }

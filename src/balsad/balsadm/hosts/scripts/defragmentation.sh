@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154,SC3013
-# The temporary files of a defragmentation in $data. Needs data_lock.sh.
+# The temporary files of a defragmentation in $data. Needs persist.sh and data_lock.sh.
 
 # etcd locks its copy, which also shows in another container. A server that does not is found by its open files.
 is_abandoned() {
@@ -18,6 +18,6 @@ abandoned_kib() {
 
 remove_abandoned() {
     for copy in "$data"/member/snap/db.tmp*; do
-        if is_abandoned "$copy"; then rm -f "$copy" && printf '%s\n' "$copy" || return 1; fi
+        if is_abandoned "$copy"; then remove_durably -f "$copy" && printf '%s\n' "$copy" || return 1; fi
     done
 }

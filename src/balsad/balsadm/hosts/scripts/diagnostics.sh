@@ -53,6 +53,7 @@ file_system_type() { stat -f -c %T "$1" 2> /dev/null || :; }
 dd_version() { dd --version 2> /dev/null || :; }
 
 # DIRECTORY FILE-BYTES BLOCK-BYTES SECONDS. The time that GNU dd reports includes its fdatasync, but not its own start.
+# Not synced: its file has no name.
 time_syncs() {
     set -e
     export LC_ALL=C

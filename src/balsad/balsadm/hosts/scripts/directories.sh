@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154
-# Directories and disks. Needs paths.sh and mounts.sh.
+# Directories and disks. Needs persist.sh, paths.sh and mounts.sh.
 
 nonempty_directories() {
     for path; do
@@ -60,6 +60,7 @@ create_directories() {
     if [ -n "$1" ] && ! id "$1" > /dev/null 2>&1; then
         PATH=$PATH:/usr/sbin useradd --system --user-group --no-create-home --home-dir /nonexistent \
             --shell /usr/sbin/nologin "$1"
+        persist /etc/passwd /etc/shadow /etc/group /etc/gshadow
     fi
     make_private "$2"
     owner=${1:-root}:$(id -g "${1:-root}") # with `USER:`, the chown of uutils leaves the group
@@ -70,4 +71,5 @@ create_directories() {
         make_private "$3"
         chown "$owner" "$3/"
     fi
+    persist "$2" "$3"
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Reads and replaces files.
+# Reads and replaces files. Needs persist.sh.
 
 # Takes the arguments of `test`.
 check() { if test "$@"; then echo yes; fi; }
@@ -50,7 +50,7 @@ denied_data_path() {
 }
 
 # PATH USER USER-WITH-THE-GROUP
-set_owner() { chown "$2:$(id -g "$3")" "$1"; }
+set_owner() { chown "$2:$(id -g "$3")" "$1" && persist "$1"; }
 
 # The marks protect leading and trailing whitespace. The file may hold secrets, so a failure prints none of it.
 read_file() {
@@ -58,18 +58,18 @@ read_file() {
     cat "$1" > /dev/null && printf '<' && cat "$1" && printf '>'
 }
 
-copy_file() { mkdir -p "$(dirname "$2")" && cp -pL "$1" "$2"; }
+copy_file() { make_directory "$(dirname "$2")" && cp -pL "$1" "$2" && persist "$2"; }
 
 # PATH KEPT MODE SIZE RETAIN. The temporary name starts with a dot, so kubelet and systemd ignore it.
 write_file() {
     set -e
     path=$1 kept=$2 mode=''
-    if [ -e "$path" ]; then path=$(readlink -f "$path"); else mkdir -p "${path%/*}"; fi
+    if [ -e "$path" ]; then path=$(readlink -f "$path"); else make_directory "${path%/*}"; fi
     new="${path%/*}/.${path##*/}.balsadm.$$"
     trap 'rm -f "$new"' EXIT
     rm -f "$new"
     if [ -e "$path" ]; then
-        if [ ! -e "$kept" ]; then cp -a "$path" "$new"; mv "$new" "$kept"; fi
+        if [ ! -e "$kept" ]; then cp -a "$path" "$new"; rename_durably "$new" "$kept"; fi
         cp -a "$path" "$new"
         test -w "$new" || { mode=$(stat -c %a "$new"); chmod u+w "$new"; }
     else
@@ -79,8 +79,7 @@ write_file() {
     test "$(wc -c < "$new")" -eq "$4"  # a connection that breaks ends the input too
     if [ -n "$5" ]; then sed "$5" "$path" >> "$new"; fi
     if [ -n "$mode" ]; then chmod "$mode" "$new"; fi
-    sync "$new" 2> /dev/null || sync
-    mv "$new" "$path"
+    rename_durably "$new" "$path"
 }
 
 # PATH OTHER-PATH. On Debian, rpm would create a database in the home directory.

@@ -21,7 +21,7 @@ sync_paths() (
     case $(sync --help 2>&1) in
         *' FILE...'*) flush='sync -d "$@"' ;;
         *FILE*) flush='sync "$@"' ;;
-        *) flush='for path; do dd if=/dev/null conv=fsync 1< "$path" || exit; done' ;;
+        *) flush='for path; do dd if=/dev/null conv=notrunc,fsync 1< "$path" || exit; done' ;;
     esac
     is_recursive='' parent=''
     if [ "$1" = -r ]; then is_recursive=yes; shift; fi
@@ -41,6 +41,9 @@ sync_paths() (
 # NEW PATH. Renames a file or directory, so that PATH is never incomplete.
 rename_durably() { persist -r "$1" && mv "$1" "$2" && persist "$1" "$2"; }
 
+# OPTION PATH. Like `rm`.
+remove_durably() { rm "$1" "$2" && persist "$2"; }
+
 # PATH [MODE]. Like `mkdir -p`.
 make_directory() (
     path=${1:-/} mode=${2:-}
@@ -50,3 +53,5 @@ make_directory() (
     while level=$(dirname "$level") && [ ! -e "$level" ] && [ "$level" != . ]; do set -- "$@" "$level"; done
     mkdir ${mode:+-m "$mode"} -p "$path" && persist "$@"
 )
+
+boot_id() { cat /proc/sys/kernel/random/boot_id 2> /dev/null || :; }

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Certificates and keys. Works with OpenSSL 1.0.2 and later.
+# Certificates and keys. Works with OpenSSL 1.0.2 and later. Needs persist.sh.
 # An empty pass phrase keeps openssl from prompting for that of an encrypted key.
 
 print_certificates() { sed -n '/-----BEGIN CERTIFICATE-----/,/-----END CERTIFICATE-----/p' "$1"; }
@@ -49,7 +49,7 @@ print_public_key() {
     openssl pkey -passin pass: -in "$1" -pubout 2> /dev/null || :
 }
 
-# KEY raw|digest. Signs the input.
+# KEY raw|digest. Signs the input. Not synced: its files are temporary.
 sign() {
     set -e
     input=$(mktemp)
@@ -68,19 +68,20 @@ generate_key() {
     set -e
     path=$1 owner=$2
     shift 2
-    if [ -e "$path" ]; then return; fi
-    mkdir -p "${path%/*}"
+    if [ -s "$path" ]; then return; fi
+    make_directory "${path%/*}"
     if ! errors=$(umask 077; openssl genpkey "$@" -out "$path.new" 2>&1); then
         echo "$(openssl version) cannot run genpkey $*: $(printf '%s\n' "$errors" | head -n 1)" >&2
         exit 1
     fi
     if [ -n "$owner" ]; then chown "$owner" "$path.new"; fi
-    mv "$path.new" "$path"
+    rename_durably "$path.new" "$path"
 }
 
 # ADDRESS PAGE KEY. The input is the client's certificate, followed by its chain.
 # In TLS 1.3 a server rejects a client's certificate only after the handshake, so a request must follow.
 # The caller compares the server's certificate with the expected one, so no CA of the host is loaded.
+# Not synced: its file is temporary.
 tls_request() {
     chain=$(mktemp) || exit 1
     trap 'rm -f "$chain"' EXIT

@@ -170,10 +170,14 @@ place_linked() {
 }
 
 # An archive without a db names one that staging.sh has received, and the size of its log.
+# Not synced: place_data does that for all of $new.
 link_staged() {
     if [ ! -f "$new/staged" ]; then return; fi
     read -r staged log_bytes < "$new/staged"
-    ln "db.$staged" "$new/snap/db" 2> /dev/null || cp "db.$staged" "$new/snap/db"
+    staged_db=db.$staged.$(boot_id)  # see patch_db
+    if [ ! -f "$staged_db" ]; then staged_db=db.$staged; fi
+    if [ ! -f "$staged_db" ]; then echo "the new db file is gone, as after a reboot" >&2; exit 1; fi
+    ln "$staged_db" "$new/snap/db" 2> /dev/null || cp "$staged_db" "$new/snap/db"
     # The ID begins with the file's size. What follows the last whole sector is the checksum of a snapshot.
     dd if=/dev/null of="$new/snap/db" bs=1 seek=$((${staged%-*} / 512 * 512)) 2> /dev/null
     for segment in "$new"/wal/*.wal; do dd if=/dev/null of="$segment" bs=1 seek="$log_bytes" 2> /dev/null; done

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# The program files of servers.
+# The program files of servers. Needs persist.sh.
 
 print_version() { timeout 60 "$1" --version 2> /dev/null || :; }
 
@@ -31,6 +31,7 @@ flag_error() {
 config_keys() { LC_ALL=C grep -a -o 'json:"[a-z0-9-]*' "$1" | cut -c 7-; }
 
 # Prints a tar archive with the file `etcd`, or fails: a script depends on files that are installed elsewhere.
+# Not synced: its links are temporary.
 pack_program() {
     set -e
     program=$(readlink -f "$(command -v "$1")")
@@ -57,12 +58,11 @@ install_program() {
     if [ -d "$1" ]; then return; fi
     new="$1.new.$$"
     trap 'rm -rf "$new"' EXIT
-    mkdir -p "$new"
+    make_directory "$new"
     tar -xf - -C "$new"
     chmod -R go=rX "$new"
     "$new/etcd" --version > /dev/null
-    sync
-    mv "$new" "$1"
+    rename_durably "$new" "$1"
     # Under SELinux, systemd runs a program by its label. The policy gives `bin_t` only to paths with a `bin` directory.
-    if command -v restorecon > /dev/null; then restorecon -R "$1" 2> /dev/null || :; fi
+    if command -v restorecon > /dev/null; then restorecon -R "$1" 2> /dev/null || :; persist -r "$1"; fi
 }

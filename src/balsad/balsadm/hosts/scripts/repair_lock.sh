@@ -1,6 +1,6 @@
 # shellcheck shell=sh
 # shellcheck disable=SC2154
-# The lock in the directory $directory. repair_lock.py describes it. Needs paths.sh.
+# The lock in the directory $directory. repair_lock.py describes it. Needs persist.sh and paths.sh.
 
 lock="$directory/repair.lock"
 
@@ -14,10 +14,11 @@ take_lock() {
     if [ -n "$3" ]; then make_private "$directory" || return; fi
     test -d "$directory" || { echo missing; return; }
     if [ -L "$lock" ] && [ "$(readlink "$lock")" = "$2" ]; then rm -f "$lock"; fi
-    ln -s "$1" "$lock" 2> /dev/null || readlink "$lock" || ln -s "$1" "$lock"
+    ln -s "$1" "$lock" 2> /dev/null || readlink "$lock" || ln -s "$1" "$lock" || return
+    persist "$lock"
 }
 
-# MARK [OPTION]... Prints the text of another holder.
+# MARK [OPTION]... Prints the text of another holder. Not synced: with an earlier time, the lock expires by itself.
 touch_lock() {
     mark=$1
     shift
@@ -29,7 +30,7 @@ touch_lock() {
 
 # MARK ORIGIN
 release_lock() {
-    case $(readlink "$lock") in *"$1" | *"$2") rm -f "$lock" ;; esac
+    case $(readlink "$lock") in *"$1" | *"$2") remove_durably -f "$lock" ;; esac
 }
 
 list_directory() {

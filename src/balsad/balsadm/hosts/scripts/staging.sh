@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # shellcheck disable=SC2154 # the caller sets the variables
 # Receives a db file beside a member's data. It is named db.ID once it is complete, verified and synced.
+# Needs persist.sh and paths.sh.
 set -eu
 umask 077
 work="${side:-$data}/repair.$stamp"
@@ -20,9 +21,10 @@ survey_staged() {
     done
 }
 
-discard_staged() { rm -f "$work"/db.*; }
+discard_staged() { rm -f "$work"/db.* && persist "$work/db"; }
 
 # PART PROGRAM. Prints the checksum of what has arrived: a connection that breaks ends the input too.
+# Not synced: commit_db does that.
 receive_db() {
     require_mounted "$data" "$wal"
     make_private "$data"
@@ -31,10 +33,7 @@ receive_db() {
     part="$work/db.$1"
     : > "$part"
     # The disk writes while the rest arrives, and a member that runs on it is spared one long flush.
-    # A `sync` that ignores its argument, as before coreutils 8.24, would flush every disk each second.
-    if sync --help 2>&1 | grep -q FILE; then
-        (while sleep 1 && [ -e "$part.open" ] && kill -0 $$; do sync "$part"; done) < /dev/null > /dev/null 2>&1 &
-    fi
+    (while sleep 1 && [ -e "$part.open" ] && kill -0 $$; do sync_paths "$part"; done) < /dev/null > /dev/null 2>&1 &
     : > "$part.open"
     cat > "$part" || { discard_staged; return 1; }
     rm "$part.open"
@@ -45,13 +44,15 @@ receive_db() {
 commit_db() {
     test -f "$work/db.$1"
     echo "$3 $4" > "$work/checksum"
-    sync "$work/db.$1" 2> /dev/null || sync
-    mv "$work/db.$1" "$work/db.$2"
+    persist "$work/checksum"
+    rename_durably "$work/db.$1" "$work/db.$2"
 }
 
 print_db() { cat "$data/member/snap/db"; }
 
 # ID. The input is a patch (db_patch.py). Prints "staged", or nothing if the member's db is not the one that it is for.
+# Not synced: the disk writes while the members stop, and place_data waits for it. Until then a power cut can damage the
+# file, so its name is valid only until the next boot.
 patch_db() {
     require_mounted "$data" "$wal"
     make_private "$work"
@@ -72,9 +73,9 @@ patch_db() {
             { cat "$patch/log" >&2; exit 1; }
         written=$((written + count))
     done < "$patch/extents"
-    mv "$part" "$work/db.$1"
-    # The disk writes while the members stop. place_data waits for it.
-    sync "$work/db.$1" < /dev/null > /dev/null 2>&1 &
+    staged=$work/db.$1.$(boot_id)
+    mv "$part" "$staged"
+    sync_paths "$staged" < /dev/null > /dev/null 2>&1 &
     echo staged
 }
 has_head() { [ "$(head -c $(($(wc -c < "$patch/head"))) "$own" | od -v -tx1)" = "$(od -v -tx1 < "$patch/head")" ]; }

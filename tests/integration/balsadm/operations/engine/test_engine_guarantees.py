@@ -141,7 +141,7 @@ def test_data_that_has_changed_since_its_check_is_not_moved(checksum, written, t
     programs, member = tmp_path / "bin", tmp_path / "data/member"
     for directory in (programs, member / "wal", member / "snap"):
         directory.mkdir(parents=True)
-    for name in (checksum, "sh", "head", "mkdir", "mv", "flock", "true", "readlink", "dirname", "sed", "grep"):
+    for name in (checksum, "sh", "head", "mkdir", "mv", "flock", "true", "readlink", "dirname", "sed", "grep", "sync"):
         (programs / name).symlink_to(shutil.which(name))
     for name in ("wal/0.wal", "wal/1.wal", "snap/db"):
         (member / name).write_text("old")

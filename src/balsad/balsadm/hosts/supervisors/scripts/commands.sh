@@ -2,7 +2,7 @@
 # Runs $stop_command and $start_command in /, because the directory of this script may be removed.
 
 # Sets $log to the file for the output of the start command. A server that the command leaves in the background keeps
-# writing there, so it can be neither the connection nor a deleted file.
+# writing there, so it can be neither the connection nor a deleted file. Not synced: it is only a log.
 find_log() {
     for parent in /var/tmp /tmp "${HOME:-/}"; do
         log_dir=$parent/balsadm-$(id -u)
@@ -27,7 +27,7 @@ run_stop_command() {
     await_exit 'check the stop command'
 }
 
-# In its own session, the server outlives the connection, Ctrl+C and the timeout.
+# In its own session, the server outlives the connection, Ctrl+C and the timeout. Not synced: it is only a log.
 run_start_command() {
     find_log
     detach=$(command -v setsid || :)

@@ -10,6 +10,7 @@ import os
 from typing import Final
 
 from balsad.balsadm.hosts import placement
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -20,7 +21,7 @@ from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.kubectl.api import Resource
 
 VOLUME: Final = "/bitnami/etcd"
-_SCRIPT: Final = load_script(__name__, "bitnami.sh")
+_SCRIPT: Final = PERSIST + load_script(__name__, "bitnami.sh")
 
 
 def is_chart(host: MemberHost) -> bool:

@@ -19,6 +19,7 @@ import yaml
 from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, quote
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.files import START_MARK, exists, kept_path, read_file, without_start_mark
 from balsad.balsadm.hosts.model.config_file import describe_parse_error
 from balsad.balsadm.hosts.model.file_change import FileChange
@@ -44,7 +45,7 @@ KUBEADM_MANIFEST: Final = "/etc/kubernetes/manifests/etcd.yaml"
 _RUNTIME_PREFIX: Final = re.compile(r"^\S+ std(?:out|err) [FP] ")
 _KUBELET: Final = load_script(__name__, "kubelet.sh")
 _CONTROL_PLANE: Final = load_script(__name__, "control_plane.sh")
-CONTROL: Final = assign(start_mark=START_MARK) + _KUBELET + load_script(__name__, "control.sh")
+CONTROL: Final = PERSIST + assign(start_mark=START_MARK) + _KUBELET + load_script(__name__, "control.sh")
 
 
 def _outside(manifest: str) -> str:

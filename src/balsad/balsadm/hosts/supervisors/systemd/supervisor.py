@@ -17,6 +17,7 @@ from typing import Final
 
 from balsad.balsadm.base.liveness import RESTART_WINDOW_S, RESTARTS_MIN, Liveness
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.files import is_packaged
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.config_file import describe_parse_error, read_values
@@ -46,7 +47,7 @@ HIDES_DIRECTORIES: Final = "docker|podman|nerdctl|(data|wal)[-_]dir|config[-_]fi
 _START_DROP_IN: Final = "zzz-balsadm-start.conf"
 _DEPENDENTS: Final = load_script(__name__, "dependents.sh")
 _PROBE: Final = _DEPENDENTS + load_script(__name__, "probe.sh")
-CONTROL: Final = _DEPENDENTS + load_script(__name__, "control.sh")
+CONTROL: Final = PERSIST + _DEPENDENTS + load_script(__name__, "control.sh")
 
 _EXIT_CODE_OF_SIGNALS: Final = 128
 """A start script adds it to the number of the signal that has ended its child."""

@@ -1,5 +1,5 @@
 # shellcheck shell=sh disable=SC2154
-# Controls the static pod of $manifest. Needs kubelet.sh and $start_mark.
+# Controls the static pod of $manifest. Needs persist.sh, kubelet.sh and $start_mark.
 #
 # The kubelet delays the start of a pod that has crashed by up to five minutes, even if its manifest was moved away
 # meanwhile. A changed annotation makes it another pod.
@@ -31,8 +31,8 @@ annotate() {
 }
 # A learner fails kubeadm's startup probe, which ends it after four minutes. Only a restart could put the limit back, so
 # the next start does that.
-lift_start_timeout() { : > "$(stopped_path).joining"; }
-restore_start_timeout() { rm -f "$(stopped_path).joining"; }
+lift_start_timeout() { : > "$(stopped_path).joining" && persist "$(stopped_path).joining"; }
+restore_start_timeout() { remove_durably -f "$(stopped_path).joining"; }
 set_probe_limit() {
     awk -v mark="$start_mark, was" -v lifts="$(test -e "$(stopped_path).joining" && echo 1)" '
         $0 ~ "^ +failureThreshold: [0-9]+ " mark " [0-9]+$" { limit = $NF; sub(/: .*/, ": " limit) }
@@ -63,7 +63,7 @@ await_new_pod() {
     return 1
 }
 stop_pod() {
-    if [ -e "$manifest" ]; then mv "$manifest" "$(stopped_path)"; fi
+    if [ -e "$manifest" ]; then rename_durably "$manifest" "$(stopped_path)"; fi
     if [ -n "$pid" ] && has_kubelet && ! wait_for has_exited 25; then kill "$pid" || :; fi
     await_exit 'check that kubelet is running, or stop the etcd container manually'
 }
@@ -72,13 +72,12 @@ start_pod() {
     if [ ! -e "$stopped" ] || [ -e "$manifest" ]; then return; fi
     if [ ! -L "$stopped" ] && [ -z "$(tail -c 1 "$stopped")" ] &&
         cp -p "$stopped" "$stopped.new" && set_probe_limit "$stopped" | annotate - > "$stopped.new"; then
-        sync "$stopped.new" 2> /dev/null || sync
-        mv "$stopped.new" "$stopped"
+        rename_durably "$stopped.new" "$stopped"
     fi
     rm -f "$stopped.new"
     old_pods=$(list_pods)
-    mkdir -p "${manifest%/*}"
-    mv "$stopped" "$manifest"
+    make_directory "${manifest%/*}"
+    rename_durably "$stopped" "$manifest"
     if grep -q " $start_mark\$" "$manifest" && has_kubelet; then
         kubeconfig=$(kubelet_flag kubeconfig)
         await_new_pod || { { systemctl try-restart kubelet || rc-service kubelet restart; } && await_new_pod; } || :

@@ -1,6 +1,7 @@
 # shellcheck shell=sh disable=SC2086,SC2154
-# Controls the unit $unit. Needs dependents.sh.
+# Controls the unit $unit. Needs persist.sh and dependents.sh.
 
+# Not synced: /run ends with the boot.
 record_dependents() {
     dependents="$dependents $(active_dependents "$unit")"
     if mkdir -p /run/balsadm 2> /dev/null; then printf '%s\n' $dependents > "/run/balsadm/$unit" || :; fi
@@ -19,6 +20,7 @@ await_unit() {
 is_inactive() {
     case $(systemctl is-active -- "$unit") in inactive | failed | unknown) ;; *) return 1 ;; esac
 }
+# Not synced: /run ends with the boot.
 start_with_dependents() {
     systemctl start --no-block -- "$unit"
     for other in $dependents; do systemctl start --no-block -- "$other" || :; done
@@ -63,9 +65,15 @@ unit_events() { journalctl -q --no-pager -o cat --since "-$1s" -u "$unit" | grep
 inactive_units() { for other; do systemctl is-active -q -- "$other" || echo "$other"; done; }
 unit_enablement() { systemctl is-enabled -- "$unit" 2> /dev/null || :; }
 reload_units() { systemctl daemon-reload; }
-enable_unit() { reload_units && systemctl enable -- "$unit"; }
-disable_unit() { systemctl disable -- "$unit" && rm -f "/run/balsadm/$unit"; }
+enable_unit() {
+    reload_units && systemctl enable -- "$unit" && persist /etc/systemd/system/*.wants /etc/systemd/system/*.requires
+}
+disable_unit() {
+    systemctl disable -- "$unit" && rm -f "/run/balsadm/$unit" &&
+        persist /etc/systemd/system/*.wants /etc/systemd/system/*.requires
+}
 
-# systemd 219 does not know `infinity`.
+# systemd 219 does not know `infinity`. Not synced: the file is below /run.
 lift_start_timeout() { mkdir -p "${1%/*}" && printf '[Service]\nTimeoutStartSec=0\n' > "$1" && reload_units; }
+# Not synced: the file is below /run.
 restore_start_timeout() { rm -f "$1" && reload_units; }

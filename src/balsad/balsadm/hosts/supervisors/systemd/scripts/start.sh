@@ -20,10 +20,11 @@ is_known() { getent "$1" "$2" > /dev/null; [ $? != 2 ]; }
 # `systemd-analyze condition` needs systemd 243. Earlier versions print no verdict.
 holds() { [ "$(id -u)" != 0 ] || ! systemd-analyze condition "$@" 2>&1 | grep -q -E '^(Conditions|Asserts) failed'; }
 
-# Runs `test` as $user, with $group and the further $groups. Unlike su, chroot opens no session and needs no shell.
+# Runs `test` as $user, with $group and the further $groups. Unlike su, chroot opens no session.
+# The shell's own `test` asks the kernel. That of uutils only reads the mode, and ignores further groups and ACLs.
 test_as_user() {
     PATH=$PATH:/usr/sbin chroot --userspec="$user:${group:-$(id -g "$user")}" \
-        --groups="$(printf '%s,' $(id -G "$user") $groups | sed 's/,$//')" / test "$@"
+        --groups="$(printf '%s,' $(id -G "$user") $groups | sed 's/,$//')" / sh -c 'test "$@"' sh "$@"
 } 2> /dev/null
 
 # TEST PATH. Tests the file itself, through a descriptor, so that a closed directory above it hides no second fault.
