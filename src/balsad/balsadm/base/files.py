@@ -1,4 +1,7 @@
-"""Creates files and directories. They are private to the user unless the caller asks for another mode."""
+"""Creates files and directories. They are private to the user unless the caller asks for another mode.
+
+What a command leaves behind must survive a power cut: this module writes it, or it is given to `persist`.
+"""
 
 from __future__ import annotations
 
@@ -57,8 +60,25 @@ def new_private_file(path: str) -> Iterator[BinaryIO]:
     sync_directory(directory)
 
 
+def make_directory(path: str, mode: int = 0o777) -> None:
+    """Create a directory and its parents durably, unless it exists. Only the last one gets `mode`. Raises OSError."""
+    missing, level = [], os.path.abspath(path)
+    while not os.path.lexists(level):
+        missing.append(level)
+        level = os.path.dirname(level)
+    os.makedirs(path, mode=mode, exist_ok=True)
+    persist(*missing)
+
+
 def make_private_directory(path: str) -> None:
-    os.makedirs(path, mode=PRIVATE_DIRECTORY, exist_ok=True)
+    make_directory(path, PRIVATE_DIRECTORY)
+
+
+def remove_file(path: str) -> None:
+    """Remove a file durably, if it exists. Raises OSError."""
+    with suppress(FileNotFoundError):
+        os.unlink(path)
+        persist(path)
 
 
 def is_read_only(path: str) -> bool:
@@ -114,9 +134,31 @@ def _extended_attributes(file: str | int) -> dict[str, bytes]:
         return {}
 
 
+def persist(*paths: str) -> None:
+    """Sync files and directories, and the directories that list them. Raises OSError.
+
+    A path that was removed or renamed need not exist. The counterpart on the hosts is in hosts/scripts/persist.sh.
+    """
+    parents = [os.path.dirname(os.path.abspath(path)) for path in paths]
+    for path in dict.fromkeys([*map(os.path.abspath, paths), *parents]):
+        with suppress(FileNotFoundError):
+            _sync_path(path)
+
+
 def sync_directory(path: str) -> None:
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+    _sync_path(path)
+
+
+def _sync_path(path: str) -> None:
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    except PermissionError:  # such as a directory that this user may only enter
+        os.sync()
+        return
     try:
         sync(descriptor)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.ENOTSUP):  # Some network file systems cannot sync a directory.
+            raise
     finally:
         os.close(descriptor)

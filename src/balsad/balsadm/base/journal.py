@@ -4,6 +4,8 @@
                                         {"step": "compact", "state": "begun", "facts": {}}
                        before.db, ...   snapshots and copies, which stay
 
+A step is done only when the files beside the journal are on disk, so `write` syncs those that have changed.
+
 Facts are what cannot be looked up later; `steps.py` reads them as a plan. A repair is finished when its journal has
 `end`. No secrets are in it.
 """
@@ -15,11 +17,13 @@ import json
 import os
 import re
 import secrets
+import stat
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, Self
 
+from balsad.balsadm.base.files import persist, remove_file
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.state_dir import new_dir, remove_stale, state_dir
 
@@ -66,6 +70,8 @@ class Journal:
         self.is_damaged = False
         """Whether a line before the last intact one is unreadable, so that facts may be missing."""
         self._file = -1
+        self._synced: dict[str, tuple[int, int, int]] = {}
+        """By path: the inode, size and time of the last change with which a work file was synced."""
 
     folder = property(lambda self: self.directory)  # an alias, for compatibility
 
@@ -136,8 +142,7 @@ class Journal:
     def discard(self, *names: str) -> None:
         """Remove intermediate files that are now on the hosts."""
         for name in names:
-            with suppress(FileNotFoundError):
-                os.unlink(self.path(name))
+            remove_file(self.path(name))
 
     def drop(self) -> None:
         """Remove the directory of a repair that was not confirmed, with its copies."""
@@ -187,10 +192,23 @@ class Journal:
 
     def write(self, step: str, state: str, **facts: object) -> None:
         """Returns once the line is on the disk."""
+        if state == "done" and not facts.get("abandoned"):
+            self._persist_work_files()
         entry = {"at": round(datetime.now(UTC).timestamp(), 3), "step": step, "state": state, "facts": facts}
         os.write(self._file, json.dumps(entry, ensure_ascii=False).encode() + b"\n")
         os.fsync(self._file)
         self._take(json.loads(json.dumps(entry)))
+
+    def _persist_work_files(self) -> None:
+        present = {}
+        for directory, _, names in os.walk(self.directory):
+            for path in (directory, *(os.path.join(directory, name) for name in names)):
+                with suppress(FileNotFoundError):  # a thread's temporary file
+                    status = os.lstat(path)
+                    if path != self.path(FILE) and (stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)):
+                        present[path] = (status.st_ino, status.st_size, status.st_ctime_ns)
+        persist(*(path for path, version in present.items() if self._synced.get(path) != version))
+        self._synced = present
 
     def _take(self, entry: Mapping[str, Any]) -> None:
         if entry["facts"]:

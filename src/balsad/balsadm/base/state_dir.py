@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from typing import Final
 
+from balsad.balsadm.base.files import make_private_directory
 from balsad.balsadm.base.problem import USAGE, os_errors_as
 
 STALE_S: Final = 86400
@@ -73,6 +74,6 @@ def state_dir(environ: Mapping[str, str], *below: str) -> str:
     root = state_root(environ)
     path = os.path.join(root, *below)
     with os_errors_as("no-state-dir", code=USAGE, path=path):
-        for depth in range(len(below) + 1):  # `makedirs` gives the mode only to the last directory
-            os.makedirs(os.path.join(root, *below[:depth]), mode=0o700, exist_ok=True)
+        for depth in range(len(below) + 1):  # only the last directory of each call is private
+            make_private_directory(os.path.join(root, *below[:depth]))
     return path

@@ -22,6 +22,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.client.messages import Member, MemberListResponse
@@ -183,9 +184,9 @@ def _write(path: str, whole: Mapping[str, Any]) -> bool:
     try:
         with open(temporary, "w") as file:
             json.dump({"format": _FORMAT, "clusters": whole}, file, indent=1, ensure_ascii=False)
-            file.flush()
-            os.fsync(file.fileno())
+        persist(temporary)
         os.rename(temporary, path)
+        persist(path)
     except OSError:
         with suppress(OSError):
             os.unlink(temporary)

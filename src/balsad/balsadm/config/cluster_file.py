@@ -22,7 +22,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from balsad.balsadm.base.addresses import address_of
-from balsad.balsadm.base.files import PUBLIC_FILE, is_read_only, replace_file
+from balsad.balsadm.base.files import PUBLIC_FILE, is_read_only, make_directory, replace_file
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, reason, unknown
 from balsad.balsadm.base.redaction import MASK, redact_all
 from balsad.balsadm.config.keys import CLUSTER, FILE, Key, Kind, Named
@@ -331,7 +331,7 @@ def _write_bytes(path: str, content: bytes, mode: int = 0) -> None:
     if os.path.exists(path) and not os.path.isfile(path):  # such as /dev/null
         raise Problem("cannot-write", code=REFUSED, path=path, reason="not a regular file")
     with os_errors_as("cannot-write", code=REFUSED, path=path):
-        os.makedirs(os.path.dirname(path), exist_ok=True)
+        make_directory(os.path.dirname(path))
         if mode or not os.path.exists(path):
             replace_file(path, content, mode or PUBLIC_FILE)
         else:

@@ -7,7 +7,7 @@ import stat
 from dataclasses import dataclass
 from pathlib import Path
 
-from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.files import persist, remove_file, replace_file
 from balsad.balsadm.base.problem import REFUSED, os_errors_as
 from balsad.balsadm.config.cluster_file import write_file
 
@@ -30,7 +30,7 @@ class FileChange:
         """Raises Problem."""
         if self.text is None:
             with os_errors_as("cannot-write", code=REFUSED, path=self.path):
-                Path(self.path).unlink(missing_ok=True)
+                remove_file(self.path)
         else:
             write_file(self.path, self.text, self.mode)
 
@@ -51,9 +51,10 @@ class SavedFiles:
         for path, earlier in self._files.items():
             with os_errors_as("cannot-write", path=path):
                 if earlier is None:
-                    Path(path).unlink(missing_ok=True)
+                    remove_file(path)
                 elif not os.path.exists(path):
                     replace_file(path, *earlier)
                 elif Path(path).read_bytes() != earlier[0]:
                     replace_file(path, earlier[0], mode=None)
                     os.chmod(path, earlier[1])
+                    persist(path)

@@ -7,6 +7,7 @@ import threading
 from contextlib import closing
 from typing import Final
 
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.base.problem import os_errors_as
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.guard.messages import Log, problem_text
@@ -41,6 +42,7 @@ def _record(context: Context, stop: threading.Event) -> None:
     except StoreDamaged:
         with os_errors_as("system", path=path):
             os.replace(path, f"{path}.damaged")
+            persist(path)
         Log(context).say("guard.samples-damaged", path=f"{path}.damaged")
 
 

@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from typing import Any, BinaryIO, Final
 
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.base.problem import USAGE, Problem, reason
 from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.history.state import Version
@@ -86,7 +87,7 @@ def keep_copy(
     above = state_dir(environ, DIRECTORY)
     directory = new_dir(above, now.strftime("%Y%m%d-%H%M%S"))
     path = os.path.join(directory, FILE)
-    _append(path, [dict(facts), *map(_row, kvs)], directory, above)
+    _append(path, [dict(facts), *map(_row, kvs)], directory)
     return os.path.basename(directory), path
 
 
@@ -100,12 +101,7 @@ def _append(path: str, rows: Iterable[Mapping[str, object]], *new_directories: s
     try:
         with open(os.open(path, flags, 0o600), "w") as file:
             file.writelines(json.dumps(row) + "\n" for row in rows)
-            file.flush()
-            os.fsync(file.fileno())
-        for directory in new_directories:
-            descriptor = os.open(directory, os.O_RDONLY)
-            os.fsync(descriptor)
-            os.close(descriptor)
+        persist(path, *new_directories)
     except OSError as error:
         raise Problem("cannot-write", path=path, reason=reason(error)) from error
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.disk_space import RESERVE_BYTES, check_space, require_space
-from balsad.balsadm.base.files import create_private
+from balsad.balsadm.base.files import create_private, make_private_directory
 from balsad.balsadm.base.problem import REFUSED, DiskTooFull, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.sizes import humanize_bytes
@@ -81,7 +81,7 @@ class HostWork:
 
     def write_files(self, archive: str, directory: str) -> None:
         """Write them to a local directory, for the operator to copy to the host."""
-        os.makedirs(directory, mode=0o700, exist_ok=True)
+        make_private_directory(directory)
         target = os.path.join(directory, archive_name(self.name))
         with open(archive, "rb") as source, create_private(target) as copy:
             shutil.copyfileobj(source, copy)

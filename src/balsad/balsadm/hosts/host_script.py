@@ -11,6 +11,7 @@ from hashlib import sha256
 from typing import Final
 from urllib.parse import quote
 
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
@@ -47,11 +48,12 @@ def script_name(name: str) -> str:
 
 
 def write_script(host: MemberHost, directory: str, stamp: str) -> None:
-    """NAME.sh, beside the host's archive. Raises OSError."""
+    """NAME.sh, beside the host's archive. Both are synced. Raises OSError."""
     path = os.path.join(directory, script_name(host.name))
     with open(path, "w") as file:
         file.write(script(host, stamp))
     os.chmod(path, 0o755)
+    persist(os.path.join(directory, archive_name(host.name)), path)
 
 
 def script(host: MemberHost, stamp: str) -> str:

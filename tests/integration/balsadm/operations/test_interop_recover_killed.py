@@ -77,14 +77,14 @@ def kill_before_the_stop_and_damage_the_copies(directory: Path, *command: str) -
 
 
 @pytest.mark.long
-def test_a_resume_checks_its_copies_before_it_stops_a_member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_resume_makes_damaged_copies_again(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.6", monkeypatch) as cluster:
         cluster.put("load/1", "kept")
         kill_before_the_stop_and_damage_the_copies(tmp_path, "reset")
 
-        refused = balsadm("recover", "resume", "--yes", "-w", "json")
+        done = balsadm("recover", "resume", "--yes")
 
-        assert (refused.code, refused.json["findings"][-1]["id"]) == (4, "local-copy-damaged")
+        assert done.code == 0, done.error
         cluster.wait()
         assert len(keys_of(cluster)) == 1
 

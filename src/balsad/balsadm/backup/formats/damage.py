@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.targets import Item, Target
+from balsad.balsadm.base.files import make_private_directory, persist, remove_file
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_root
 
@@ -49,8 +50,9 @@ class DamageRecords:
         except Problem:
             with suppress(OSError):
                 directory = self._local_directory()
-                directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+                make_private_directory(str(directory))
                 (directory / _record_name(file)).touch()
+                persist(str(directory / _record_name(file)))
 
     def discard(self, file: str) -> None:
         """For a file that is intact or gone."""
@@ -58,7 +60,7 @@ class DamageRecords:
             return
         self.files -= {file}
         with suppress(OSError):
-            (self._local_directory() / _record_name(file)).unlink()
+            remove_file(str(self._local_directory() / _record_name(file)))
         try:
             self._target.delete([DAMAGE + _record_name(file)])
         except Problem:

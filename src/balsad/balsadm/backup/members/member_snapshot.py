@@ -8,6 +8,7 @@ from typing import Final
 
 from balsad.balsadm.backup.members.source import Source
 from balsad.balsadm.base.disk_space import require_space
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.output.progress import stage
@@ -35,5 +36,6 @@ def save_snapshot(
                 started = received
 
         Source(cluster.client, cluster.loop, cluster.timeout_s).save(member, part, receive_piece)
-        os.fsync(file.fileno())
+    persist(part)
     os.rename(part, path)
+    persist(path)

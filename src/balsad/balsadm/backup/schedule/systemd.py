@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.backup.schedule.job import Interval, Job, JobKind
-from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE
-from balsad.balsadm.base.problem import USAGE, Problem
+from balsad.balsadm.base.files import PRIVATE_FILE, PUBLIC_FILE, persist, remove_file
+from balsad.balsadm.base.problem import USAGE, Problem, os_errors_as
 from balsad.balsadm.config.file_changes import FileChange
 
 UNITS: Final = "/etc/systemd/system"
@@ -153,8 +153,8 @@ def remove(job: Job) -> str:
     systemctl("disable", "--now", unit)
     # A service whose last run failed would stay listed and keep the host "degraded".
     systemctl("reset-failed", service, check=False)
-    for path in (Path(UNITS, service), Path(UNITS, unit), Path(secrets_path(job))):
-        path.unlink(missing_ok=True)
+    for path in (os.path.join(UNITS, service), os.path.join(UNITS, unit), secrets_path(job)):
+        remove_file(path)
     systemctl("daemon-reload")
     return unit
 
@@ -200,4 +200,7 @@ def systemctl(*args: str, check: bool = True) -> str:
         raise Problem("systemd", reason=" ".join(done.stderr.split()) or f"exit code {done.returncode}")
     if "offline" in done.stdout or "not been booted" in done.stderr:
         raise Problem("no-systemd", code=USAGE)
+    if args[0] in ("enable", "disable"):  # systemctl does not sync its links
+        with os_errors_as("cannot-write", path=UNITS):
+            persist(*map(str, Path(UNITS).glob("*.wants")), UNITS)
     return done.stdout

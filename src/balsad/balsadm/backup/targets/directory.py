@@ -17,7 +17,7 @@ from typing import Final
 
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed, normalize_url
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
-from balsad.balsadm.base.files import private_opener, sync_directory
+from balsad.balsadm.base.files import make_private_directory, private_opener, sync_directory
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
 from balsad.balsadm.base.state_dir import STALE_S
 from balsad.server.env.portable import sync
@@ -141,7 +141,7 @@ class DirectoryTarget(MountedTarget):
         # A directory that was used before is not recreated: if its disk is not mounted, backups would fill another.
         if is_new:
             with os_errors_as("target-not-writable", url=self.path):
-                os.makedirs(self.path, mode=0o700, exist_ok=True)
+                make_private_directory(self.path)
         if not os.path.isdir(self.path):
             raise Problem("no-folder", path=self.path)
         with self._problems():

@@ -9,6 +9,7 @@ from dataclasses import replace
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.backup.schedule.installed import installed_jobs
+from balsad.balsadm.base.files import make_private_directory
 from balsad.balsadm.base.journal import new_stamp
 from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cli.names import refuse_empty
@@ -147,7 +148,7 @@ def print_hosts(context: Context, source: OpenedSource) -> None:
     with prepared_source(source.path, source.name) as prepared:
         if (leases := old_leases(context, cluster, source)) is not None:
             leases.leave_out(prepared)
-        os.makedirs(directory, mode=0o700, exist_ok=True)
+        make_private_directory(directory)
         restored = write_archives(
             prepared, hosts, directory, f"restored-{stamp}", reached, includes_db=True, v2_tree=v2.saved
         )

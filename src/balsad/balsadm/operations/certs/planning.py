@@ -11,6 +11,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from balsad.balsadm.base.files import make_directory, persist
 from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -171,8 +172,9 @@ def request_paths(inventory: Inventory, directory: str, options: RenewOptions) -
 def write_request(path: str, file: CertificateFile, add_names: Sequence[str] = ()) -> None:
     request = signing_request(file.certificates[0], _matching_key(file), add_names)
     with os_errors_as("system", path=path):
-        os.makedirs(os.path.dirname(path), exist_ok=True)
+        make_directory(os.path.dirname(path) or ".")
         Path(path).write_bytes(request.public_bytes(Encoding.PEM))
+        persist(path)
 
 
 def installations(output: Reporter, inventory: Inventory, directory: str) -> list[Replacement]:

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.files import persist
 from balsad.balsadm.base.journal import END, FILE, STAMP, Journal, time_of
 from balsad.balsadm.hosts.directories import remove_tree, sizes_beside
 from balsad.balsadm.hosts.transport.machine import machine_of
@@ -58,6 +59,7 @@ class Leftover:
                 shutil.rmtree(path)
             else:
                 os.unlink(path)
+        persist(self.path)
 
 
 def journaled_stamps(repairs: str) -> set[str]:

@@ -75,6 +75,7 @@ from balsad.balsadm.operations.engine.steps import (
     perform,
     set_timeout,
 )
+from balsad.balsadm.operations.engine.work_files import check_backups
 from balsad.balsadm.operations.engine.wrong_data import withdrawing_wrong_member
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.reporter import OperationReporter, Reporter
@@ -216,6 +217,7 @@ class Runner:
             with self._reporting_interruption(operation):
                 _require_same_cluster(operation)
                 on_all(intent.hosts, partial(_require_disks_if_reachable, intent))
+                check_backups(self.output, operation)
                 access = FileAccess(self.output, self.confirm)
                 outdated = access.retry_with_files(operation.outdated_steps)
                 journal.done.difference_update(outdated)

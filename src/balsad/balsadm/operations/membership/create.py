@@ -221,7 +221,6 @@ class CreateCluster(Operation[CreatePlan]):
     def _create_ca(self) -> None:
         """No host has a certificate yet, so an interrupted attempt is simply replaced."""
         plan = self.plan
-        os.makedirs(os.path.dirname(plan.pki_directory), exist_ok=True)
         make_private_directory(plan.pki_directory)
         ca = generate.create_ca(f"{plan.name[:50]} etcd CA", days=CA_DAYS_MIN)
         for name, pair in (("ca", ca), ("client", generate.issue(ca, "root", days=LEAF_DAYS_MIN))):

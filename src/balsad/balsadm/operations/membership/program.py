@@ -21,6 +21,7 @@ from balsad.balsadm.hosts import programs
 from balsad.balsadm.hosts.directories import free_bytes, mount_options
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of
+from balsad.balsadm.operations.engine.work_files import require_whole_archive
 
 ARCHIVE: Final = "program.tar"
 _PLAIN_PATH: Final = re.compile(r"/[\w./+-]*")
@@ -77,14 +78,12 @@ def _pack(directory: Path, journal: Journal) -> None:
 
     with create_private(journal.path(ARCHIVE)) as file, tarfile.open(fileobj=file, mode="w") as archive:
         archive.add(directory, ".", filter=owned_by_root)
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def install_program(host: MemberHost, journal: Journal) -> None:
     """Unpack the packed program at `installed_path`, if it runs on that host."""
     directory = os.path.dirname(installed_path(host, journal.stamp))
-    programs.install_archive(machine_of(host), journal.path(ARCHIVE), directory)
+    programs.install_archive(machine_of(host), require_whole_archive(journal.path(ARCHIVE)), directory)
 
 
 def require_same_architecture(source: Machine, target: Machine) -> None:

@@ -19,6 +19,7 @@ The runner in engine/ executes `steps()`, and repeats an interrupted one. A step
 from __future__ import annotations
 
 import shlex
+from collections.abc import Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from enum import StrEnum
@@ -38,6 +39,7 @@ from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
 from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Removal, Step
+from balsad.balsadm.operations.engine.work_files import is_whole_archive
 from balsad.balsadm.operations.recover.control_planes import advise_restart_of_clients
 from balsad.balsadm.operations.recover.member_exchange import add_member, promote_learner
 from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan
@@ -102,6 +104,12 @@ class ReplaceMember(Operation[MemberPlan]):
     def running(self) -> AbstractContextManager[None]:
         """Lift the supervisor's start timeout, because a large transfer can exceed it."""
         return nullcontext() if self.plan.script_dir else supervisor_of(self.plan.host).unlimited_start()
+
+    def outdated_steps(self) -> Sequence[str]:
+        """Make the archive again if it is lost."""
+        done = self.journal.done
+        is_needed = MemberStep.MAKE in done and done.isdisjoint((MemberStep.PLACE, MemberStep.PRINT))
+        return (MemberStep.MAKE,) if is_needed and not is_whole_archive(self._archive) else ()
 
     def assumptions(self) -> object:
         """The confirmation is void if the member has recovered or failed during the prompt."""

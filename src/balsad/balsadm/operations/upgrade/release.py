@@ -15,6 +15,7 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts.model.release import Release, release_of_image, series_name, series_of
 from balsad.balsadm.hosts.programs import release_of_program, unpack_archive
 from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.balsadm.operations.engine.work_files import require_whole_archive
 from balsad.balsadm.operations.membership import program
 from balsad.server.config.versions import LEVELS
 
@@ -60,5 +61,5 @@ def with_level(release: Release, level: str, current_series: tuple[int, ...]) ->
 def unpacked_program(journal: Journal) -> Iterator[str]:
     """The path of the packed program on this machine, for the duration of the block."""
     with tempfile.TemporaryDirectory(prefix="program-", dir=journal.directory) as directory:
-        unpack_archive(Machine("", "-"), journal.path(program.ARCHIVE), directory)
+        unpack_archive(Machine("", "-"), require_whole_archive(journal.path(program.ARCHIVE)), directory)
         yield os.path.join(os.path.abspath(directory), "etcd")
