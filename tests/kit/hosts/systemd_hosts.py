@@ -88,14 +88,17 @@ class SystemdHost:
         script = self.BOOT.format(folder=self._folder, mounts=binds)
         # Control groups outlive a killed sandbox, and the PID is 1 in every sandbox.
         self._group = f"balsad-{uuid.uuid4().hex}-{name}"
-        groups = self.GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
-        with (folder / f"{name}.log").open("wb") as log:
-            self._process = subprocess.Popen(["sh", "-c", groups], stdout=log, stderr=log)
+        self._start = self.GROUPS.format(name=name, group=self._group, boot=shlex.quote(script))
+        self.boot()
+        self.write("/etc/systemd/system/kubelet.service", KUBELET_STAND_IN)
+
+    def boot(self) -> None:
+        with self._folder.with_suffix(".log").open("ab") as log:
+            self._process = subprocess.Popen(["sh", "-c", self._start], stdout=log, stderr=log)
         first = self._first = self._first_process()
-        (folder / f"{address}.pid").write_text(first)
+        (self._folder.parent / f"{self.address}.pid").write_text(first)
         self._into = ("nsenter", "-t", first, "-a", "-r", "-w", "env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin")
         self.wait("systemctl show-environment")
-        self.write("/etc/systemd/system/kubelet.service", KUBELET_STAND_IN)
 
     def _first_process(self) -> str:
         """The process that `unshare` has started."""

@@ -285,11 +285,18 @@ def play(
     sandbox.run(f"{scenarios},{layout},{server},{key_type}", folder, 1500.0, body=module)
 
 
-def run_scenarios(functions: Mapping[str, object], *, members: int = 3, spares: int = 0) -> int:
+def run_scenarios(
+    functions: Mapping[str, object],
+    *,
+    members: int = 3,
+    spares: int = 0,
+    kind: type[SystemdHost] = SystemdHost,
+    cluster_class: type[TlsCluster] = TlsCluster,
+) -> int:
     """The main function of a scenario module, inside the sandbox. `spares` are hosts without a member."""
     (scenarios, layout, server, key_type), directory = sys.argv[1].split(","), Path(sys.argv[2])
-    with systemd_hosts(directory, sorted({str(sandbox.ROOT), sys.prefix}), members + spares) as hosts:
-        cluster = TlsCluster(hosts[:members], directory, layout, server, key_type)
+    with systemd_hosts(directory, sorted({str(sandbox.ROOT), sys.prefix}), members + spares, kind) as hosts:
+        cluster = cluster_class(hosts[:members], directory, layout, server, key_type)
         cluster.spares = hosts[members:]
         if members:
             cluster.install()

@@ -120,8 +120,12 @@ def read(result, facts):
     has_mount_command = any(re.search(r"\bmount\b", command) for text in texts for command in commands_in(text))
     advice += [cause for cause in facts.causes if any(map(cause.is_named_in, texts)) and not has_mount_command]
     for text in texts:
-        advice += filter(_can_be_run, filter(None, map(facts.complete, commands_in(text))))
+        advice += applicable_commands(text, facts)
     return list(dict.fromkeys(advice))
+
+
+def applicable_commands(text, facts):
+    return list(filter(_can_be_run, filter(None, map(facts.complete, commands_in(text)))))
 
 
 def _can_be_run(line):

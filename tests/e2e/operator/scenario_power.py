@@ -1,0 +1,175 @@
+"""Power cuts during the operations that change hosts. Run by test_operator_power.py.
+
+A scenario is named OPERATION@FAULT@MOMENTS. tests/kit/hosts/interruptions.py has the faults, and the oracle.
+"""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+
+from tests.e2e.operator.scenario_membership import members_flag, next_address, renumber
+from tests.kit.hosts.interruptions import EACH_STEP, RECOVER, Fault, PowerCluster, Trial
+from tests.kit.hosts.power_hosts import PowerHost, cut_power
+from tests.kit.hosts.tls_cluster import DATA_DIR, run_scenarios
+from tests.kit.hosts.upgrades import release_dir
+from tests.kit.waiting import TIMEOUT_S
+
+# By the first operation: the numbers of installed members and of empty hosts.
+HOSTS = {"control": (0, 1), "create": (0, 3), "create_one": (0, 1), "add": (2, 1)}
+
+
+def control(cluster, _trial):
+    """A cut loses what was not synced, on each disk, and only that. An enabled unit starts at the boot."""
+    (host,), directories = cluster.spares, ("/etc", "/data", "/var/lib/balsad")
+    unit = "[Service]\nExecStart=touch /run/started\n[Install]\nWantedBy=multi-user.target\n"
+    host.write("/etc/systemd/system/probe.service", unit)
+    host.run(f"systemctl enable probe; for path in {' '.join(directories)}; do echo old > $path/synced; done")
+    host.flush()
+    boot_id = host.run("cat /proc/sys/kernel/random/boot_id")
+    for directory in directories:
+        host.run(f"cd {directory}; echo new > unsynced; mv synced renamed")
+
+    cut_power([host])
+    host.boot()
+
+    for directory in directories:
+        host.run(f"cd {directory}; test ! -s unsynced && test ! -e renamed && grep old synced")
+    host.wait("test -e /run/started")
+    assert host.run("cat /proc/sys/kernel/random/boot_id") != boot_id
+
+
+def settle(cluster):
+    """All members have some writes."""
+    with cluster.load():
+        pass
+    cluster.assert_no_write_lost()
+
+
+def damage(host):
+    """Its member cannot start again. An emptied one could, after a boot, and might found another cluster."""
+    files = f"{DATA_DIR}/member/snap/db {DATA_DIR}/member/wal/*.wal"
+    host.run(f"systemctl stop etcd; for file in {files}; do head -c 65536 /dev/urandom > $file; done")
+    host.flush()
+
+
+def lose_majority(cluster):
+    settle(cluster)
+    for host in cluster.hosts[1:]:
+        damage(host)
+    cluster.hosts[2].run(f"rm -r {DATA_DIR}/member")
+    cluster.hosts[2].flush()
+
+
+def rebuild(cluster, trial):
+    lose_majority(cluster)
+    trial(cluster).run(f"{RECOVER} --from etcd01")
+
+
+def small_rebuild(cluster, trial):
+    """All members start at once."""
+    cluster.timing = cluster.timing.replace("small_data_mib=0", "small_data_mib=64")
+    rebuild(cluster, trial)
+
+
+def member(cluster, trial):
+    settle(cluster)
+    damage(cluster.hosts[1])
+    trial(cluster).run(f"{RECOVER} member etcd02")
+
+
+def restore(cluster, trial):
+    settle(cluster)
+    first = cluster.hosts[0]
+    first.run(cluster.shell_line("balsadm backup run --target /srv/backups --no-proof < /dev/null"))
+    first.flush()
+    own = trial(cluster)
+    own.discarded_cluster_id = cluster.request(lambda client: client.kv.get("a", timeout=TIMEOUT_S)).header.cluster_id
+    own.run("balsadm restore latest --target /srv/backups")
+
+
+def add(cluster, trial):
+    settle(cluster)
+    cluster.hosts.append(host := cluster.spares.pop())
+    trial(cluster).run(f"balsadm member add etcd03 --host {host.address}")
+
+
+def remove(cluster, trial):
+    cluster.spares.append(host := cluster.hosts.pop())
+    trial(cluster).run("balsadm member remove etcd03")
+    host.run(f"test -f {DATA_DIR}/member && ! systemctl is-enabled etcd")
+
+
+def move(cluster, trial):
+    host = cluster.hosts[1]
+    host.add_address(next_address(host))
+    trial(cluster).run(f"balsadm member move etcd02 --to {host.address}")
+
+
+def new_addresses(cluster, trial):
+    settle(cluster)
+    for host in cluster.hosts:
+        renumber(host)
+    trial(cluster).run(f"{RECOVER} quorum {members_flag(cluster)}")
+
+
+def renew(cluster, trial):
+    path = cluster.leaf_paths(cluster.hosts[0])[0]
+    old = [host.run(f"cat {path}") for host in cluster.hosts]
+    trial(cluster).run("balsadm certs renew")
+    for host, certificate in zip(cluster.hosts, old, strict=True):
+        assert host.run(f"cat {path}.before-*") == certificate
+        host.run(f"openssl x509 -in {path} -checkend {200 * 86400}")
+
+
+def restart(cluster, trial):
+    trial(cluster).run("balsadm restart --set max-txn-ops=256")
+    for host, pid in zip(cluster.hosts, cluster.pids(), strict=True):
+        host.run(f"grep -a -e --max-txn-ops=256 /proc/{pid}/cmdline")
+
+
+def upgrade(cluster, trial):
+    trial(cluster).run(f"balsadm upgrade --to {release_dir('3.6')}")
+    for url in cluster.urls:
+        status = cluster.request(lambda client: client.maintenance.status(timeout=TIMEOUT_S), [url])
+        print(url, status.version)
+
+
+def protect(cluster, trial):
+    """It has no journal, so the operator repeats it."""
+    command = "balsadm protect prod --target /srv/backups --encrypt"
+    trial(cluster, first_aid=command).run(command)
+    cluster.hosts[0].wait("systemctl is-active balsad-guard-prod")
+    cluster.hosts[0].run(cluster.shell_line("balsadm backup verify latest < /dev/null"))
+
+
+class Creation(Trial):
+    def adopt_result(self):
+        files = {"cacert": "ca.pem", "cert": "client.pem", "key": "client-key.pem"}
+        for name, file in files.items():
+            self.cluster.local[name].write_text(self.cluster.hosts[0].run(f"cat $(find /etc/balsad -name {file})"))
+
+
+def create(cluster, trial):
+    cluster.hosts, cluster.spares = cluster.spares, []
+    for host in cluster.hosts:
+        host.run("chmod o+x /root")  # this test's programs may be below it
+        host.flush()
+    hosts = ",".join(f"{cluster.name(host)}={host.address}" for host in cluster.hosts)
+    Creation(cluster, **trial.keywords).run(f"balsadm cluster create prod --hosts {hosts} --from {release_dir('3.5')}")
+
+
+create_one = create
+
+
+def scenario(name):
+    operation, fault, moments = (*name.split("@"), "", "")[:3]
+    trial = partial(Trial, fault=Fault[fault or "ALL"], at=moments or EACH_STEP)
+    return lambda cluster: globals()[operation](cluster, trial)
+
+
+if __name__ == "__main__":
+    names = sys.argv[1].split(",")[0].split("+")
+    installed, spares = HOSTS.get(names[0].split("@")[0], (3, 0))
+    scenarios = {name: scenario(name) for name in names}
+    sys.exit(run_scenarios(scenarios, members=installed, spares=spares, kind=PowerHost, cluster_class=PowerCluster))

@@ -1,0 +1,39 @@
+"""`python -m tests.kit.programs.stepped_repair ARGUMENTS...`: balsadm, which waits for a line of input at each moment.
+
+It first prints the moment, after MARK:
+
+    STEP:STATE         this line of the journal is written, such as place-all:done
+    write:DIRECTORY    a file in this directory of balsadm's own machine is replaced
+"""
+
+import os
+import sys
+
+from balsad.balsadm.base import files
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.cli import main
+
+MARK = "moment reached: "
+
+
+def wait_at(moment):
+    os.write(2, f"\n{MARK}{moment}\n".encode())
+    os.read(control, 1)
+
+
+def write_and_wait(journal, step, state, **facts):
+    write(journal, step, state, **facts)
+    wait_at(f"{step}:{state}")
+
+
+def sync_and_wait(path):
+    sync_directory(path)
+    wait_at(f"write:{path}")
+
+
+if __name__ == "__main__":
+    control = os.dup(0)
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    write, Journal.write = Journal.write, write_and_wait
+    sync_directory, files.sync_directory = files.sync_directory, sync_and_wait
+    sys.exit(main())
