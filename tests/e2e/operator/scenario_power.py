@@ -1,6 +1,7 @@
 """Power cuts during the operations that change hosts. Run by test_operator_power.py.
 
-A scenario is named OPERATION@FAULT@MOMENTS. tests/kit/hosts/interruptions.py has the faults, and the oracle.
+A scenario is named OPERATION@FAULT@MOMENTS@HOST. By default, all hosts are cut after each step, and the operator
+continues on m1. tests/kit/hosts/interruptions.py has the faults, and the oracle.
 """
 
 from __future__ import annotations
@@ -163,9 +164,14 @@ create_one = create
 
 
 def scenario(name):
-    operation, fault, moments = (*name.split("@"), "", "")[:3]
-    trial = partial(Trial, fault=Fault[fault or "ALL"], at=moments or EACH_STEP)
-    return lambda cluster: globals()[operation](cluster, trial)
+    operation, fault, moments, host_name = (*name.split("@"), "", "", "")[:4]
+
+    def run(cluster):
+        host = {host.name: host for host in (*cluster.hosts, *cluster.spares)}[host_name or "m1"]
+        trial = partial(Trial, fault=Fault[fault or "ALL"], at=moments or EACH_STEP, continue_on=host)
+        globals()[operation](cluster, trial)
+
+    return run
 
 
 if __name__ == "__main__":
