@@ -22,6 +22,13 @@ from balsad.balsadm.survey.readings.host import (
     Restarts,
     Rival,
 )
+from balsad.balsadm.survey.readings.rebuild import (
+    RetiredBecause,
+    RetiredServer,
+    UnfinishedRebuild,
+    WaitingHost,
+    WaitingMember,
+)
 from tests.kit.balsadm.compared_copies import own_keys
 
 EXAMINED = HostEvidence(access=HostAccess.EXAMINED, host="host", data_dir="/data")
@@ -139,6 +146,16 @@ SCALED = Finding(id="scaled-down", remedy="kubectl scale", facts={"members": "m2
 FULL_DISK = Obstacle(id="disk-full", command="df", facts={"path": "/data", "free": "0 B"})
 CLONE = replace(EXAMINED, data=DataState.OUTDATED, data_of="2", stop_command="stop it")
 ORIGINAL = replace(THREE.members[1], name="2")
+
+
+def half_rebuilt(*hosts, **more):
+    """m1 serves alone. The further members wait, and their hosts are in these states."""
+    waiting = tuple(WaitingMember(name=f"m{n}", peer_url=f"URL{n}", host=host) for n, host in enumerate(hosts, 2))
+    rebuild = UnfinishedRebuild(operation="stamp", machine="m1", cluster_id="b", replaced_id="a", waiting=waiting)
+    return survey("up", unfinished_rebuild=replace(rebuild, **more))
+
+
+RETIRED = RetiredServer(name="m2", peer_url="URL2", reason=RetiredBecause.UNKNOWN)
 EXAMPLES = [
     (THREE, "healthy", ""),
     (replace(THREE, copies=(replace(SNAPSHOT, is_settled=True),)), "healthy", ""),
@@ -209,6 +226,10 @@ EXAMPLES = [
         "removed",
         "recover member m2 --peer-url URL",
     ),
+    (half_rebuilt(WaitingHost.READY, WaitingHost.READY), "unfinished-rebuild", "recover"),
+    (half_rebuilt(WaitingHost.UNCONFIRMED), "unfinished-rebuild", "recover member m2 --peer-url URL2"),
+    (half_rebuilt(WaitingHost.LOST), "unfinished-rebuild", "recover --gone m2"),
+    (survey("up", retired_here=RETIRED), "removed", "recover member m2 --peer-url URL2"),
     (with_last(THREE, host=replace(RUNS, full_disk=FULL_DISK)), "disk-full", "df"),
     (
         with_last(THREE, host=replace(RUNS, restarts=Restarts(cause="killed", log_command="show log"))),

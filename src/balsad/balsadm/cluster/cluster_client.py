@@ -60,6 +60,7 @@ class BlockingClient:
         self.timeout_s = timeout_s
         self.output: Reporter | None = None
         """Where waits are announced."""
+        self._watch: Callable[[], None] = lambda: None
         self._errors: dict[str, Problem] = {}
         """Why endpoints did not respond to the last `memberships`."""
 
@@ -73,6 +74,7 @@ class BlockingClient:
         """
         seconds = TIMING.wait_s if seconds is None else seconds
         began, last, is_announced = self.loop.time(), "", False
+        watched_at = began
         while True:
             try:
                 result = check()
@@ -86,7 +88,19 @@ class BlockingClient:
             if waited_s >= TIMING.quiet_s and not is_announced:
                 self.announce_wait(what, seconds, member=member)
                 is_announced = True
+            if self.loop.time() - watched_at >= TIMING.quiet_s:
+                self._watch()
+                watched_at = self.loop.time()
             self.run(sleep(self.loop, TIMING.poll_s))
+
+    @contextmanager
+    def watching(self, watch: Callable[[], None]) -> Iterator[None]:
+        """During the block, `until` calls this every few seconds. It ends a hopeless wait by raising Problem."""
+        previous, self._watch = self._watch, watch
+        try:
+            yield
+        finally:
+            self._watch = previous
 
     def announce_wait(self, what: str, seconds: float, *, member: str = "") -> None:
         if self.output is not None:

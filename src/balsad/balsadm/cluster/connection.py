@@ -53,6 +53,8 @@ class Detected:
     """The revision of that database, if it lists only this member."""
     initial_endpoints: tuple[str, ...] = ()
     """Where members that its data does not list would serve: those of its `initial-cluster`, and those that list it."""
+    may_have_waiting_member: bool = False
+    """Whether balsadm has stopped it, or its record of a rebuild names members that have not joined."""
     load_balancer: str = ""
     """Kubernetes' shared endpoint, if the member is on a control plane behind one, and knows no other member."""
     obstacle: Problem | None = None

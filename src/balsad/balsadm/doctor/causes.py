@@ -57,6 +57,8 @@ def _explains(cause: Finding, check: Check, finding: Finding, *, has_quorum: boo
         return finding.id == "no-leader" or (finding.id == "member-down" and has_no_pod)
     if cause.id == "client-url-shared":
         return finding.id == "member-hidden" and finding.about in str(cause.facts["members"]).split(", ")
+    if cause.id == "rebuild-unfinished" and finding.id in ("member-down", "learner-stuck"):
+        return finding.about in str(cause.facts["learners"]).split(", ")
     if finding.id in check.explains:
         return True
     is_same_member = cause.about in (finding.about, finding.facts.get("peer"))

@@ -1,7 +1,8 @@
 """Since when a member has had its data, and which other copies were given up for it. All functions raise Problem.
 
     DATA_DIR/member/balsad-settled   {"format": 1, "revision": 1000000090, "rebuilt_at": 1000000041,
-                                      "source_revision": 41, "marks": ["57-61"], "earlier_marks": ["30-34"]}
+                                      "source_revision": 41, "marks": ["57-61"], "earlier_marks": ["30-34"],
+                                      "rebuild": {...}, "is_control_plane_restarted": false}
 
 The record is part of the data, so every machine sees it, and it lapses when the data is replaced. etcd ignores it.
 """
@@ -10,12 +11,13 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.hosts.directories import PERSIST
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.rebuild_record import RebuildRecord, decode_rebuild, encode_rebuild
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 
@@ -36,17 +38,25 @@ class SettledRecord:
     """Of the copies that the operator has declined or merged."""
     earlier_marks: tuple[str, ...] = ()
     """The marks of the data that the rebuild has replaced. They may include that of its source."""
+    rebuild: RebuildRecord | None = None
+    """The plan of that rebuild. None if it is damaged, and in the records of releases up to 0.6.0."""
+    is_control_plane_restarted: bool = False
+    """Whether Kubernetes was restarted on this host since that rebuild. Other hosts never set it."""
 
     def encode(self) -> bytes:
-        return json.dumps({"format": _FORMAT, **to_plain(self)}).encode()
+        rebuild = None if self.rebuild is None else encode_rebuild(self.rebuild)
+        return json.dumps({"format": _FORMAT, **to_plain(self), "rebuild": rebuild}).encode()
 
 
 def parse_record(text: str) -> SettledRecord | None:
     """None if it is damaged or of a later format, so that the operator is asked again."""
     try:
         fields = json.loads(text)
-        return of_plain(SettledRecord, fields) if fields["format"] == _FORMAT else None
-    except (ValueError, LookupError, TypeError, OverflowError):
+        if fields["format"] != _FORMAT:
+            return None
+        rebuild = decode_rebuild(fields.pop("rebuild", None))
+        return replace(of_plain(SettledRecord, fields), rebuild=rebuild)
+    except (ValueError, LookupError, TypeError, OverflowError, RecursionError):
         return None
 
 

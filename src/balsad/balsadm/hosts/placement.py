@@ -11,6 +11,7 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.retirement import REMOVED, Retirement
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, machine_of
 from balsad.balsadm.hosts.transport.script import Script, assign, load_script
 
@@ -92,8 +93,8 @@ def is_retired(host: MemberHost) -> bool:
     return bool(machine_of(host).run(_script(host).call("is_retired")))
 
 
-def retire(host: MemberHost, stamp: str, expected: str | None = None) -> None:
-    machine_of(host).run(_script(host, stamp, expected).call("retire_data"))
+def retire(host: MemberHost, stamp: str, expected: str | None = None, reason: Retirement = REMOVED) -> None:
+    machine_of(host).run(_script(host, stamp, expected).call("retire_data", reason.encode()))
 
 
 def _script(host: MemberHost, stamp: str = "", expected: str | None = None) -> Script:

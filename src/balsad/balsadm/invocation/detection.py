@@ -37,6 +37,7 @@ from balsad.balsadm.hosts.local_clusters import (
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installers import find_local_distribution
 from balsad.balsadm.hosts.model.servers import EtcdServer
+from balsad.balsadm.hosts.retirement import read_local_records
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of, visiting
 from balsad.balsadm.texts import Texts
@@ -92,6 +93,11 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
     peers = [url for member in stored for url in member.client_urls[:1]]
     if not first.is_running:
         peers = peers or initial
+    records = read_local_records(first.server.data_dir)
+    is_rebuilding = records.retirement is not None or bool(records.rebuild and records.rebuild.waiting)
+    if is_rebuilding and records.rebuild is not None and len(stored) != 1:  # its settings may name only itself
+        others = [member for member in records.rebuild.members if member.name != first.server.name]
+        peers += [url for member in others for url in member.client_urls[:1]]
     # Another member's loopback address is not valid here, unless all members share this machine.
     is_one_machine = all(is_loopback(hostname_of(url)) for url in first.server.peer_urls)
     peers = [url for url in peers if first.is_configured and (is_one_machine or not is_loopback(hostname_of(url)))]
@@ -105,6 +111,7 @@ def _connection_to(members: Sequence[InstalledMember], given: Connection) -> Con
         has_data=os.path.isdir(f"{first.server.data_dir}/member"),
         is_running=first.is_running,
         stored_members=stored,
+        may_have_waiting_member=is_rebuilding,
         load_balancer=_load_balancer(first.server) if len(stored) <= 1 else "",
         stored_revision=_stored_revision(first.server) if len(stored) == 1 else None,
         obstacle=None if first.is_configured or first.is_running else _start_obstacle(first.server),

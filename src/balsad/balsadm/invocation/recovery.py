@@ -33,7 +33,11 @@ from balsad.balsadm.invocation.given_up_files import cost_of_giving_up, ways_to_
 from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
+from balsad.balsadm.operations.engine.cluster_record import update_cluster_file
+from balsad.balsadm.operations.engine.resumption import PlanOvertaken
+from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
+from balsad.balsadm.operations.recover.control_planes import ControlPlanes
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.output.report import NextStep, Report
@@ -43,7 +47,16 @@ from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.copies import DataCopy
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.situations import situations
-from balsad.balsadm.survey.table.actions import KeepCurrent, Operate, Rebuild, RecoveryAction, StartMembers
+from balsad.balsadm.survey.table.actions import (
+    Abandon,
+    KeepCurrent,
+    Operate,
+    Rebuild,
+    RecordNewCluster,
+    RecoveryAction,
+    RestartControlPlanes,
+    StartMembers,
+)
 from balsad.balsadm.survey.table.blockers import after_failed_start
 from balsad.balsadm.survey.table.member_condition import Answers
 from balsad.balsadm.survey.table.moved_hosts import with_implied_addresses
@@ -197,6 +210,7 @@ class Recovery:
         members, answers = report.facts.members, self.answers
         recorded = {member.name for record in self.session.recorded for member in record.members}
         known = {member.name for member in members} | recorded | (answers.gone & answers.addresses.keys())
+        known.update(report.facts.waiting_names)
         if members and report.facts.repair is None and (names := sorted({*answers.gone, *answers.addresses} - known)):
             listed = ", ".join(member.name for member in members)
             raise Problem("no-such-member", code=USAGE, name=", ".join(names), known=listed)
@@ -249,10 +263,31 @@ class Recovery:
                 self._start(report, situation)
             case KeepCurrent():
                 self._keep_current(report)
+            case RecordNewCluster():
+                self._record_new_cluster(action)
+            case RestartControlPlanes():
+                self._restart_control_planes(report, action)
             case Rebuild():
                 self._rebuild(report, situation, action)
             case Operate():
                 self._operate(report, situation, action)
+
+    def _record_new_cluster(self, action: RecordNewCluster) -> None:
+        plan = [self.context.text("step.record-new-id", id=action.cluster_id)]
+        self.context.confirm(plan)
+        update_cluster_file(self.session, self.output.text, action.cluster_id, {})
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.session.close()
+
+    def _restart_control_planes(self, report: Examination, action: RestartControlPlanes) -> None:
+        hosts = tuple(report.visits[name].installation.host for name in action.members)
+        control_planes = ControlPlanes(hosts=hosts, is_local_checked=True)
+        plan = [self.context.text("step.restart-control-plane", members=", ".join(action.members))]
+        self.context.confirm(plan)
+        run_action(self.session, control_planes.restart_action())
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        with self.output.findings_as("result"):
+            self.output.report(*control_planes.await_ready(self.output, hosts))
 
     def _rebuild(self, report: Examination, situation: Situation, action: Rebuild) -> None:
         """Rebuild the cluster. That is a choice against the other files only if the operator has named the source."""
@@ -290,13 +325,18 @@ class Recovery:
         self._follow_hosts(report)
         requested = action
         if isinstance(action, Rebuild):
-            requested = replace(action, members=(*action.members, *self.context.flags.texts("members")))
+            gone = (*action.gone, *sorted(self.answers.gone.intersection(report.facts.waiting_names) - {*action.gone}))
+            requested = replace(action, members=(*action.members, *self.context.flags.texts("members")), gone=gone)
         step = DelegatedContext(self.context, requested)
         survey = Diagnosed(report.members, self._host_surveys.for_later(_changing_hosts(report)))
         self.dialog.announce(situation, requested)
         with step.running():
             try:
                 carry_out(Launcher(step, self._make_claim, survey), requested)
+            except PlanOvertaken:  # another machine has continued, and the next survey shows what remains
+                self.output.show(Report(situation=[Note("recover.overtaken", {})]))
+                self._operate(report, situation, Abandon())
+                return
             except Problem as problem:
                 if not self._may_plan_again(problem, action):
                     raise

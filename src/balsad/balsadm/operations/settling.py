@@ -8,11 +8,13 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.comparison import KeySet, compare
 from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
+from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
 from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
@@ -105,6 +107,9 @@ def _record(search: CopySearch, copies: Sequence[DataCopy]) -> None:
     )
     for host in current.hosts:
         try:
-            write_record(host, record)
+            own = read_records(host).settled or record  # it also says how far its rebuild has come
+            write_record(
+                host, replace(record, rebuild=own.rebuild, is_control_plane_restarted=own.is_control_plane_restarted)
+            )
         except Problem as problem:
             output.add_note("copy.unrecorded", host=host.place, reason=output.text.reason(problem.id, problem.facts))

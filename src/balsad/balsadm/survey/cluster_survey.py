@@ -4,6 +4,7 @@
     API       each member is probed at its own address
     rivals    servers of another cluster or history at the endpoints and at former addresses
     hosts     visited all at once and under one deadline: only if the API shows a problem, or if `Depth` asks for it
+    waiting   the members that a rebuild has stopped and not added, from the records on the hosts
     copies    of the data, wherever they are: only in a thorough survey
 
 `status`, `doctor`, `recover` and the guard call `take_survey`. That of `doctor` or of a repair is thorough.
@@ -35,6 +36,7 @@ from balsad.balsadm.survey.readings.cluster import (
 )
 
 if TYPE_CHECKING:
+    from balsad.balsadm.cluster.connection import Connection
     from balsad.balsadm.survey.host_visits.examiner import Visit
 
 
@@ -79,7 +81,8 @@ def survey_members(
     members, failure = probe_endpoints(session)
     all_serve = failure is None and all(member.health.is_serving for member in members)
     if all_serve and not depth.is_thorough:
-        return ClusterSurvey(facts_from_probes(sources, members, depth), members)
+        facts = facts_from_probes(sources, members, depth)
+        return ClusterSurvey(_with_waiting_members(sources, facts, {}, depth), members)
     from balsad.balsadm.survey.host_visits.all_hosts import visit_hosts
     from balsad.balsadm.survey.host_visits.conclusions import with_visits
 
@@ -91,10 +94,30 @@ def survey_members(
         facts = facts_from_probes(sources, members, depth)
         renew_deadline()  # the search for the members may have used it up
         visits = visit_hosts(sources, facts, members, depth, new_addresses or {}, gone)
-    facts = with_visits(facts, visits)
+    facts = _with_waiting_members(sources, with_visits(facts, visits), visits, depth)
     if failure is not None:
         facts = _with_refused_access(sources, facts, members, failure)
     return ClusterSurvey(facts, members, failure, visits)
+
+
+def _with_waiting_members(sources: Sources, facts: Facts, visits: Mapping[str, Visit], depth: Depth) -> Facts:
+    """Read the hosts' records. `status` does so only after a sign of a missing member, so that it stays quick."""
+    connection = sources.session.connection
+    if connection.statefulset is not None or not facts.members:
+        return facts
+    if depth is Depth.FAILED_HOSTS and not _may_lack_members(facts, connection):
+        return facts
+    from balsad.balsadm.hosts.survey_cache import surveying_once
+    from balsad.balsadm.survey.member_search.waiting_members import with_waiting_members
+
+    with visiting_hosts(depth), surveying_once():
+        return with_waiting_members(sources, facts, {name: visit.installation for name, visit in visits.items()}, depth)
+
+
+def _may_lack_members(facts: Facts, connection: Connection) -> bool:
+    if connection.detected is not None:
+        return connection.detected.may_have_waiting_member
+    return facts.may_be_rebuilt and max(len(facts.members), len(facts.endpoints)) > len(facts.voters)
 
 
 def _is_worth_a_password(sources: Sources, members: Sequence[MemberStatus], *, all_serve: bool) -> bool:

@@ -25,6 +25,7 @@ from balsad.balsadm.survey.table import (
     open_operations,
     sources,
     unexamined,
+    waiting_members,
 )
 from balsad.balsadm.survey.table.actions import RecoverMember, RemoveLost
 from balsad.balsadm.survey.table.case import Case
@@ -222,6 +223,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
         ),
         TableRule(members.lost_hosts, (Id.ABSENT, Id.BLANK), "A host is unreachable or blank", "`--gone MEMBER`"),
         TableRule(
+            waiting_members.unfinished_rebuild,
+            (Id.UNFINISHED_REBUILD,),
+            "The hosts' records show that a rebuild has not added all members, or not restarted a control plane",
+            "`recover member` for each, and the restart; `--gone MEMBER` if its host is lost",
+        ),
+        TableRule(
             unexamined.unexamined_minority,
             _UNEXAMINED,
             "The host of a failed member was not examined",
@@ -252,6 +259,12 @@ RULES: Final[dict[Stage, tuple[TableRule, ...]]] = {
             (Id.REMOVED,),
             "This machine's member, a pod, or a running server that cannot join is not listed",
             "`recover member`; `recover reset` if the only member is listed at a wrong peer URL",
+        ),
+        TableRule(
+            waiting_members.retired_for_unknown_reason,
+            (Id.REMOVED,),
+            "balsadm has stopped this machine's member, and its record does not say why",
+            "`recover member`, or `member remove` if it is not needed",
         ),
         TableRule(members.full_disks, (Id.DISK_FULL,), "The disk of a serving member is full", "Free space there"),
         TableRule(

@@ -67,7 +67,7 @@ NEXT_COMMANDS: Final[dict[str, tuple[NextCommand | str, ...]]] = {
     ),
     **dict.fromkeys(
         (
-            *("repair-of-earlier", "journal-damaged", "operation-overtaken", "copy-outdated"),
+            *("repair-of-earlier", "journal-damaged", "operation-overtaken", "copy-outdated", "new-data-lost"),
             *("cluster-replaced", "members-added"),
         ),
         (balsadm("recover abandon"),),

@@ -19,6 +19,7 @@ from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.operations.recover import later_members
 from balsad.balsadm.operations.recover.new_cluster import NewCluster
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.client import Client as AsyncClient
 from balsad.client.channel import LoginHistory
 from balsad.client.loops import SmallLoop
@@ -135,7 +136,7 @@ def test_further_failures_while_the_members_join_lose_no_write(tmp_path, monkeyp
 
         problem = failed["findings"][-1]
         assert (problem["id"], problem["facts"]) == ("members-not-joined", {"members": "m2", "serving": "m1, m3"})
-        assert f"recover member m2 --peer-url {cluster[1].peer_url}" in str(interrupted_rebuild().way_forward()[0])
+        assert interrupted_rebuild().way_forward() == [RECOVER]
         cluster.put("load/between", "kept", cluster[2])
         monkeypatch.setattr(TIMING, "wait_s", 120)
         cluster[1].flags = flags

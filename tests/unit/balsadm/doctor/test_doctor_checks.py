@@ -244,6 +244,7 @@ def test_each_check_has_a_planted_fault() -> None:
     # tests/e2e/operator/on_host, test_pods_replicas.py
     elsewhere = {"repair-blocked", "flags-ignored", "pod-not-member", "scaled-down"}
     elsewhere.add("members-missing")  # test_interop_missing_members.py
+    elsewhere |= {"rebuild-unfinished", "member-retired"}  # test_survey_waiting_members.py
     assert {*PLANTED, *FROM_BACKUP_TARGET, *elsewhere} == CHECKS.keys()
 
 

@@ -115,6 +115,8 @@ def findings_report(texts: Texts, findings: Iterable[Finding], copies: Sequence[
 
 def redundancy_steps(facts: Facts) -> list[NextStep]:
     """Two voters are less available than one. It is no finding, because a cluster may be that small on purpose."""
+    if facts.waiting_names or facts.retired_here is not None:  # a finding names the third
+        return []
     if len(facts.members) == len(facts.voters) == 2 and all(member.is_alive for member in facts.members):
         return [NextStep.of("doctor.two-voters", AddOnHost("NAME", "HOST").line, can_wait=True)]
     return []

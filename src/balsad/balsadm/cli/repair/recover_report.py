@@ -141,8 +141,9 @@ class RecoverReport:
             lines.append(Note("recover.never-written", {}))
 
         steps = [*found.next_steps, *redundancy_steps(facts)]
+        named = facts.retired | {finding.about for finding in findings if finding.id == "member-retired"}
         if facts.missing_members is None:  # otherwise a finding says it
-            for server in (server for server in facts.unlisted_servers if server.name not in facts.retired):
+            for server in (server for server in facts.unlisted_servers if server.name not in named):
                 steps.append(NextStep.of("recover.unlisted", rejoin_action(facts, server).line, name=server.name))
         return Report(result=lines, next_steps=steps, later_steps=found.later_steps)
 

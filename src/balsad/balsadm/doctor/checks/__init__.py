@@ -139,6 +139,15 @@ CHECKS: Final[dict[str, Check]] = {
         alerting=Alerting.EXPECTED_OF_REPLACEMENT,
     ),
     "members-missing": Check(availability.members_missing, is_advised=True, severity=ERROR, in_status=True),
+    "rebuild-unfinished": Check(
+        availability.rebuild_unfinished,
+        is_advised=True,
+        severity=ERROR,
+        in_status=True,
+        alerting=Alerting.EXPECTED_OF_OPERATION,
+        explains=("members-missing",),
+    ),
+    "member-retired": Check(availability.member_retired, is_advised=True, in_status=True),
     "alarm-space": Check(
         resources.alarm_space,
         is_advised=True,
@@ -258,7 +267,8 @@ def diagnose(facts: Facts, ids: Sequence[str] = ()) -> list[Finding]:
 def _with_severity_and_advice(finding: Finding, check: Check, facts: Facts) -> Finding:
     """Give a finding the severity and the advice that its check declares."""
     finding = replace(finding, severity=check.severity or finding.severity)
-    if check.is_advised and not finding.remedy:
+    is_note = not check.severity and finding.severity == INFO
+    if check.is_advised and not finding.remedy and not is_note:
         return _with_advice(finding, situation_of(facts, finding.about))
     # A finding that refers to `recover` can give its advice directly once the survey has seen as much.
     if finding.remedy == RECOVER and facts.are_copies_read and (situation := situation_of(facts)).copies:

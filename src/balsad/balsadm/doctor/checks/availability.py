@@ -17,6 +17,8 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.cluster.verdict import ClusterState, Health, quorum_of
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation
+from balsad.balsadm.survey.readings.rebuild import RetiredBecause
+from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.copy_order import ranked
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -88,6 +90,38 @@ def members_missing(facts: Facts) -> Iterator[Finding]:
         yield _with_rejoin_command(facts, facts.missing_members)
     if facts.removed_here is not None:  # this machine's member has data, but is not listed
         yield Finding(id="members-missing", about=facts.removed_here.name, remedy="", facts={"state": "removed"})
+
+
+def rebuild_unfinished(facts: Facts) -> Iterator[Finding]:
+    """Report the members that a rebuild has not added, or else the control planes that it has not restarted."""
+    if (rebuild := facts.unfinished_rebuild) is None:
+        return
+    state = "alone" if len(facts.voters) == 1 else "waiting"
+    if not rebuild.waiting:
+        state = "control-plane"
+    fields = {
+        "state": state,
+        "members": ", ".join(rebuild.names or rebuild.control_planes),
+        "learners": ", ".join(member.learner for member in rebuild.waiting if member.learner),
+        "voters": ", ".join(member.name for member in facts.voters),
+        "machine": rebuild.machine,
+        "operation": rebuild.operation,
+    }
+    yield Finding(id="rebuild-unfinished", remedy="", facts=fields)
+
+
+def member_retired(facts: Facts) -> Iterator[Finding]:
+    """Name this machine's server if balsadm has stopped it. That is an error only if the reason is unknown."""
+    if (server := facts.retired_here) is None:
+        return
+    fields = {"state": server.reason.value, "variant": "control-plane" if server.has_control_plane else ""}
+    finding = Finding(id="member-retired", about=server.name, severity="info", remedy="", facts=fields)
+    if server.reason is RetiredBecause.UNKNOWN:
+        yield replace(finding, severity="error")
+    elif server.reason is RetiredBecause.LEFT_OUT:
+        yield replace(finding, remedy=RecoverMember(server.name, server.peer_url).line)
+    else:
+        yield finding
 
 
 def _with_rejoin_command(facts: Facts, finding: Finding) -> Finding:

@@ -245,6 +245,7 @@ place_data() {
     exec 9>&-
 }
 
+# [REASON]: see retirement.py.
 retire_data() {
     require_mounted "$data" "$wal"
     make_private "$data"
@@ -253,7 +254,8 @@ retire_data() {
         if [ -e "$data/member" ]; then require_unchanged; fi
         resolve_path "$member"
         blocker=$resolved
-        echo "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" > "$blocker.notice"
+        printf '%s\n' "$name is in no cluster now. Its data is in $aside. To add it: balsadm recover member" \
+            ${1:+"$1"} > "$blocker.notice"
         persist "$blocker.notice"
         if [ -e "$data/member" ]; then move_aside; fi
         mv "$blocker.notice" "$blocker"

@@ -28,6 +28,7 @@ from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.repair_lock import LockFile, LockStore
+from balsad.balsadm.hosts.retirement import REMOVED, Retirement
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 
@@ -408,9 +409,9 @@ class Supervisor(ABC):
         """
         placement.place(self.host, archive, stamp, expected)
 
-    def retire(self, stamp: str, expected: str | None = None) -> None:
+    def retire(self, stamp: str, expected: str | None = None, reason: Retirement = REMOVED) -> None:
         """Move the data of the stopped member aside, so that no server can start with it."""
-        placement.retire(self.host, stamp, expected)
+        placement.retire(self.host, stamp, expected, reason)
 
     def running(self) -> EtcdServer | None:
         """The member's process. Its paths may be those inside its container; an inspection translates them."""

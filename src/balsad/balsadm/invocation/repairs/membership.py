@@ -9,11 +9,15 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.operations.certs.keys import KeyFile, parse_key_file
+from balsad.balsadm.operations.engine.runner import Runner
 from balsad.balsadm.operations.membership.add import AddGoal, AddMember, AddRequest, plan_add
 from balsad.balsadm.operations.membership.addresses import parse_address, parse_destination, parse_member_name
 from balsad.balsadm.operations.membership.move import MoveGoal, MoveMember, plan_move
 from balsad.balsadm.operations.membership.remove import RemoveGoal, RemoveMember, plan_remove
+from balsad.balsadm.operations.membership.waiting import StoppedServer, find_stopped_server, record_removal
+from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.table.actions import AddOnHost, MoveToAddress
+from balsad.balsadm.texts import Note
 
 
 def add_member(launcher: Launcher, action: AddOnHost) -> None:
@@ -36,11 +40,26 @@ def remove_member(launcher: Launcher, name: str, *, is_gone: bool) -> None:
     context = launcher.context
     # An interrupted operation cannot finish without a host that is gone.
     runner, cluster = launcher.start(supersedes=is_gone), _connect(context)
+    if (stopped := find_stopped_server(context.session, context.output, name, is_gone=is_gone)) is not None:
+        if not stopped.learner_id:
+            _remove_stopped(context, runner, stopped)
+            return
+        name = stopped.learner_id
     with runner.prepared(supersedes=is_gone) as journal:
         plan = partial(plan_remove, context.session, context.output, name, is_gone=is_gone)
         if not runner.carry_out(cluster, journal, RemoveMember, plan, RemoveGoal(member=name)):
             context.output.result["member"] = name
             context.output.say("membership.already-removed", member=name)
+
+
+def _remove_stopped(context: Context, runner: Runner, server: StoppedServer) -> None:
+    name = server.member.name
+    if runner.interrupted is not None:
+        runner.abandon(runner.interrupted)
+    context.confirm([context.text("step.record-removal", member=name)])
+    record_removal(context.session, server)
+    context.output.result["member"] = name
+    context.output.show(Report(result=[Note("membership.removal-recorded", {"member": name})]))
 
 
 def move_member(launcher: Launcher, action: MoveToAddress) -> None:

@@ -23,7 +23,7 @@ def record_cluster(session: ClusterSession, texts: Texts, outcome: Outcome, clus
         with suppress(RequestError):  # the verification reports it
             moved = _record_members(session, cluster, outcome)
     finally:
-        _update_cluster_file(session, texts, outcome.cluster_id, moved)
+        update_cluster_file(session, texts, outcome.cluster_id, moved)
     if (config := session.connection.cluster) is None or not moved:
         return []
     return [Note("recover.moved", {"path": config.path, "endpoints": ", ".join(moved.values())})]
@@ -33,7 +33,7 @@ def record_new_cluster(session: ClusterSession, texts: Texts, cluster: ClusterCl
     """Record a new cluster that serves before its operation ends. `record_cluster` reports a failure later."""
     with suppress(Problem, RequestError):
         session.note_members(cluster.probe(), is_new=True)
-        _update_cluster_file(session, texts, cluster_id, {})
+        update_cluster_file(session, texts, cluster_id, {})
 
 
 def record_progress(session: ClusterSession, cluster: ClusterClient) -> None:
@@ -73,7 +73,7 @@ def _has_moved_from(status: MemberStatus, url: str) -> bool:
     return not (status.is_alive and status.endpoint == url)
 
 
-def _update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, moved: dict[str, str]) -> None:
+def update_cluster_file(session: ClusterSession, texts: Texts, cluster_id: str, moved: dict[str, str]) -> None:
     """Save a new cluster ID and the new addresses of endpoints. Raises Problem."""
     config = session.connection.cluster
     if config is None:

@@ -30,6 +30,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.process_watch import ProcessWatch
+from balsad.balsadm.hosts.retirement import REMOVED, Retirement
 from balsad.balsadm.hosts.transport.interface import reusing_shells
 from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
@@ -69,6 +70,8 @@ class Displacement:
     absent: tuple[str, ...] = ()
     """The members whose hosts are not contacted."""
     stops_cluster: bool = False
+    reason: Retirement = REMOVED
+    """What the hosts that get no new data are told."""
     lost_v2: Callable[[Sequence[MemberHost], Sequence[DataPosition]], Sequence[V2Loss]] = lambda *_: ()
 
     @classmethod
@@ -170,7 +173,7 @@ class DataGate:
             on_all(works, HostWork.stop_again)
             read = {position.name: position.fingerprint for position in self.require_announced(displacement)}
             on_approval()
-            on_all(retired, lambda host: supervisor_of(host).retire(stamp, read.get(host.name)))
+            on_all(retired, lambda host: supervisor_of(host).retire(stamp, read.get(host.name), displacement.reason))
             on_all(placed, lambda host: supervisor_of(host).place_data(archives[host.name], stamp, read.get(host.name)))
 
         try:
@@ -184,7 +187,7 @@ class DataGate:
         """The host refuses if the member has any files."""
         supervisor_of(host).place_data(archive, self._journal.stamp, "")
 
-    def set_aside_learner(self, host: MemberHost, member_id: int | None) -> None:
+    def set_aside_learner(self, host: MemberHost, member_id: int | None, reason: Retirement) -> None:
         """Stop a removed learner and move its data aside. It has only what the leader sent. Other data is refused."""
 
         def read_own() -> DataPosition:
@@ -196,7 +199,7 @@ class DataGate:
         read_own()
         stamp = new_stamp()
         HostWork(host, stamp).stop_again()
-        supervisor_of(host).retire(stamp, read_own().fingerprint)
+        supervisor_of(host).retire(stamp, read_own().fingerprint, reason)
 
     def advise_merge(self, hosts: Sequence[MemberHost]) -> list[NextStep]:
         """After the operation, say how to get back the keys that only a discarded history has.

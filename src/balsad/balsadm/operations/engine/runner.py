@@ -36,7 +36,7 @@ from balsad.balsadm.base.journal import (
 )
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, PlanChanged, Problem
+from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
@@ -48,7 +48,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.staging import LocalCopyDamaged
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
-from balsad.balsadm.operations.engine import abandon, gate, lock, verification
+from balsad.balsadm.operations.engine import abandon, gate, lock, resumption, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress
 from balsad.balsadm.operations.engine.data_gate import DataGate
@@ -56,9 +56,10 @@ from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.host_checks import check_disks, check_host
-from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
+from balsad.balsadm.operations.engine.host_lock import Owner
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, take_baseline
 from balsad.balsadm.operations.engine.lock import TargetClaim
+from balsad.balsadm.operations.engine.rebuild_progress import record_membership
 from balsad.balsadm.operations.engine.removal import describe_removals
 from balsad.balsadm.operations.engine.steps import (
     COMMAND_LINE,
@@ -79,7 +80,6 @@ from balsad.balsadm.operations.engine.work_files import check_backups
 from balsad.balsadm.operations.engine.wrong_data import withdrawing_wrong_member
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.reporter import OperationReporter, Reporter
-from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.texts import Note
 
 P = TypeVar("P")
@@ -210,13 +210,14 @@ class Runner:
             intent, claim = operation.intent(), self._claim(journal)
             cluster_lock = lock.ClusterLock(operation.cluster, Owner.of(journal))
             data_gate = DataGate(operation.cluster, journal, self.output)
-            _refuse_overtaken(journal)
+            resumption.refuse_overtaken(journal)
+            resumption.require_first_user(self.session, self.output, journal)
             self.output.show(
                 Report(plan=[Note("recover.remaining" if is_dry_run else "recover.resumes", {"id": journal.id})])
             )
             with self._reporting_interruption(operation):
-                _require_same_cluster(operation)
-                on_all(intent.hosts, partial(_require_disks_if_reachable, intent))
+                resumption.require_same_cluster(operation)
+                on_all(intent.hosts, partial(resumption.require_disks_if_reachable, intent))
                 check_backups(self.output, operation)
                 access = FileAccess(self.output, self.confirm)
                 outdated = access.retry_with_files(operation.outdated_steps)
@@ -254,7 +255,7 @@ class Runner:
         except Problem as problem:
             self.output.show_failure([Note("recover.asks-again", {})])
             raise problem.suggest(balsadm("recover abandon"), balsadm("recover resume", "--yes")) from None
-        _refuse_overtaken(journal)
+        resumption.refuse_overtaken(journal)
 
     def abandon(self, journal: Journal) -> None:
         """Report what is half done, and give the operation up after a confirmation."""
@@ -308,6 +309,7 @@ class Runner:
             COMMAND_LINE: str(self.output.retry_command or ""),
             BASELINE: to_plain(baseline),
             _OBSERVE_S: self.observation_s(journal),
+            resumption.USER: self.session.connection.user_name,
             CHANGED_MEMBERS: None if intent.is_new_cluster else [host.name for host in intent.hosts],
             LOCKED: [to_plain(host) for host in cluster_lock.hosts],
         }
@@ -361,13 +363,14 @@ class Runner:
         ):
             steps = operation.steps()
             started = [host for step in steps if step.id in journal.done for host in step.starts]
-            on_all(started, partial(_start_if_stopped, output))
+            on_all(started, partial(resumption.start_if_stopped, output))
             listed = [step.id for step in steps if step.is_listed and step.id not in journal.done]
             progress = output.step_progress(len(listed))
             with progress.naming_failure():
                 perform(journal, steps, on_step)
             output.result["done"] = [step.id for step in steps]
             cluster_lock.refuse_overtaken()
+            record_membership(output, operation.intent(), baseline)
             self._finish(operation, baseline)
 
     def _finish(self, operation: Operation[Any], baseline: Baseline) -> None:
@@ -391,8 +394,10 @@ class Runner:
     def _mention_removal(self, operation: Operation[Any], name: str) -> None:
         """Not a next command, because only the operator knows whether the host will return."""
         intent, listed = operation.intent(), operation.listed_as(name)
-        if listed and not intent.is_new_cluster and name in intent.started:
+        if listed and name in intent.started:
             command = balsadm("member remove", listed, "--gone")
+            if intent.is_new_cluster:  # the others may have no quorum without it
+                command = balsadm("recover", "--gone", name)
             self.output.show_failure([NextStep.of("operation.host-lost", command, member=name)])
 
     @contextmanager
@@ -420,7 +425,9 @@ class Runner:
                 if isinstance(problem, HostUnreachable) and problem.may_be_lost:
                     self._mention_removal(operation, str(problem.facts["member"]))
                 problem.code = PARTLY
-                if isinstance(problem, LocalCopyDamaged):
+                if isinstance(problem, UserWanted):
+                    problem.suggest(balsadm("recover resume", "--user", "root"))
+                elif isinstance(problem, LocalCopyDamaged):
                     problem.suggest(balsadm("recover abandon"))
                 else:
                     problem.suggest(balsadm("recover resume"), balsadm("recover abandon"))
@@ -460,21 +467,6 @@ def _check_hosts(output: Reporter, intent: Intent, endpoints: Sequence[str]) -> 
         if host.dependents and (host in started or is_retired):
             finding = "dependents-stay-stopped" if is_retired else "dependents-restart"
             output.find(finding, about=host.name, host=host.place, units=", ".join(host.dependents))
-
-
-def _require_disks_if_reachable(intent: Intent, host: MemberHost) -> None:
-    """A host may have booted without a disk during the interruption. The remaining steps may not need every host."""
-    with suppress(HostUnreachable):
-        check_disks(host, intent)
-
-
-def _start_if_stopped(output: Reporter, host: MemberHost) -> None:
-    """Without its data, a member would found an empty cluster. An unreachable host is reported by the next wait."""
-    with suppress(HostUnreachable):
-        supervisor = supervisor_of(host)
-        if not supervisor.state().running and has_data(host):
-            output.add_note("recover.starts-stopped", member=host.name, host=host.place)
-            supervisor.start()
 
 
 def plan_again(output: Reporter, confirmed: Operation[P], plan: Callable[[], Operation[P] | None]) -> Operation[P]:
@@ -525,21 +517,6 @@ def _is_down(cluster: ClusterClient, disruption: Disruption, baseline: Baseline)
     members = cluster.probe_if_up()
     is_planned_outage = len(baseline.members) < 3 and not cluster_health(members).has_quorum
     return is_planned_outage or gate.is_out_of_service(disruption.host, members)
-
-
-def _require_same_cluster(operation: Operation[Any]) -> None:
-    """Raises OutdatedError if the cluster was reinstalled or restored during the interruption."""
-    cluster = operation.cluster
-    if expected := operation.journal.facts.get(BASELINE, {}).get("cluster_id"):
-        found = [response.cluster_id for response in cluster.memberships(cluster.client.endpoints)]
-        if expected not in found and 2 * len(found) > len(cluster.client.endpoints):
-            raise OutdatedError("cluster-replaced", found=found[0], expected=expected)
-
-
-def _refuse_overtaken(journal: Journal) -> None:
-    """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
-    if is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)]):
-        raise Problem("operation-overtaken", code=REFUSED, repair=journal.id)
 
 
 @contextmanager

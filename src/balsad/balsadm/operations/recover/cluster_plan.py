@@ -14,6 +14,7 @@ Until then, a field has its default. Journals store each field under its name or
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -22,6 +23,7 @@ from balsad.balsadm.backup.catalog.restores import RestoreOrigin
 from balsad.balsadm.base.plain import STORED_AS
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.rebuild_record import RebuildRecord
 from balsad.balsadm.operations.membership.relocation import Relocation
 from balsad.balsadm.operations.recover.control_planes import ControlPlanes
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
@@ -62,6 +64,8 @@ class ClusterPlan:
     """What the backup target records as the source. With None, it records nothing."""
     old_revision_min: int = field(default=0, metadata={STORED_AS: "reached"})
     """A lower bound of the old cluster's last revision. The new cluster starts far above it."""
+    may_follow_rebuild: bool = False
+    """Whether a host was retired for an unknown reason. A rebuild may have used revisions above that bound."""
     former_version: str = ""
     """The highest release series of the old members, their data and the source, such as "3.5"; empty if unknown."""
     data_version: str = ""
@@ -149,6 +153,28 @@ class ClusterPlan:
     def later_hosts(self) -> list[MemberHost]:
         """The hosts whose members are added while the cluster serves."""
         return [host for host in self.joining_hosts if host not in self.founding_hosts]
+
+    @property
+    def record(self) -> RebuildRecord:
+        """What the hosts are told about this rebuild. It is complete once the plan `has_new_db`."""
+        listed_urls = {member.name: member.client_urls for member in self.old_members}
+        return RebuildRecord(
+            operation=self.stamp,
+            machine=socket.gethostname(),
+            cluster_id=self.written_cluster_id,
+            revision=self.revision,
+            replaced_id=self.old_cluster_id,
+            first_member=self.first_member,
+            members=tuple(
+                KnownMember(
+                    name=host.name,
+                    peer_urls=host.peer_urls,
+                    client_urls=host.client_urls or listed_urls.get(host.name, ()),
+                )
+                for host in self.joining_hosts
+            ),
+            waiting=tuple(host.name for host in self.later_hosts),
+        )
 
     @property
     def is_survivor_first(self) -> bool:

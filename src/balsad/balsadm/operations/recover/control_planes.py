@@ -25,7 +25,8 @@ from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.engine.steps import Step
+from balsad.balsadm.operations.engine.rebuild_progress import record_control_plane_restart
+from balsad.balsadm.operations.engine.steps import Action, Step
 from balsad.balsadm.output.report import NextStep
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Note
@@ -50,6 +51,10 @@ class ControlPlanes:
             return []
         step_id = f"restart-control-plane:{chosen[0].name}"
         return [Step(step_id, partial(_restart, chosen), _fields(chosen))]
+
+    def restart_action(self) -> Action:
+        """Restart all of them, for a rebuild whose journal is not at hand."""
+        return Action(do=lambda _: _restart(self.hosts), verify=lambda _: None, hosts=self.hosts)
 
     def rolling_steps(self, first: MemberHost) -> list[Step]:
         """The step that restarts all others, after `first`. Each waits for the previous, so the API stays up."""
@@ -109,6 +114,7 @@ def _fields(hosts: Sequence[MemberHost]) -> dict[str, str]:
 
 def _restart(hosts: Sequence[MemberHost]) -> None:
     on_all(hosts, lambda host: supervisor_of(host).restart_control_plane())
+    on_all(hosts, record_control_plane_restart)
 
 
 def _restart_in_turn(previous: MemberHost, hosts: Sequence[MemberHost]) -> None:

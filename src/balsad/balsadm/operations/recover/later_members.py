@@ -14,21 +14,23 @@ All methods raise Problem.
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from balsad.balsadm.base.liveness import CRASH_S, Liveness
 from balsad.balsadm.base.next_command import Advice, chain
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.hosts.data_origin import RECORD_NAME
+from balsad.balsadm.hosts.data_origin import RECORD_NAME, parse_record
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.process_watch import ProcessWatch
-from balsad.balsadm.hosts.transport.machine import machine_of
+from balsad.balsadm.hosts.retirement import Retirement
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data
@@ -44,7 +46,11 @@ from balsad.client.messages import Member
 
 
 def commands_to_add(rebuild: Operation[ClusterPlan]) -> list[Advice]:
-    """For an abandoned rebuild: one command that adds the members which have not joined; none if all have."""
+    """For an abandoned rebuild of a release whose records do not say who waits: one command that adds those members."""
+    with suppress(OSError):
+        record = parse_record(Path(rebuild.journal.path(RECORD_NAME)).read_text(errors="replace"))
+        if record is not None and record.rebuild is not None:
+            return []
     plan = rebuild.plan
     missing = [host for host in plan.later_hosts if host.name not in plan.joined]
     commands = [RecoverMember(host.name, host.peer_urls[0]).line for host in missing]
@@ -56,9 +62,9 @@ class LaterMembers:
         self._rebuild = rebuild
         self._cluster = rebuild.cluster
 
-    def join_all(self) -> None:
-        """The first member must serve, and `cluster` must point at it."""
-        rebuild, runtime, failed = self._rebuild, self._rebuild.runtime, []
+    def join_all(self, require_voters: Callable[[], None]) -> None:
+        """The first member must serve, and `cluster` must point at it. `require_voters` raises if one is lost."""
+        rebuild, runtime, failed, lost = self._rebuild, self._rebuild.runtime, [], []
         # A learner that an interrupted run has left comes first: no other can be added beside it.
         for host in sorted(rebuild.plan.later_hosts, key=lambda host: self._find(host) is None):
             runtime.refuse_overtaken()
@@ -68,16 +74,20 @@ class LaterMembers:
             except LockedError:
                 raise
             except Problem as problem:
-                if not self._cluster.serving(self._cluster.client.endpoints):
+                if isinstance(problem, UserWanted) or not self._cluster.serving(self._cluster.client.endpoints):
                     raise
+                require_voters()  # the cause may be another member
                 reason = runtime.output.text.reason(problem.id, problem.facts)
                 runtime.output.add_note("rebuild.join-failed", member=host.name, reason=reason)
-                with suppress(Problem):  # its host may be the cause
-                    if runtime.report_member is not None and not isinstance(problem, _PeerPortClosed):
-                        runtime.report_member(host)
-                self._withdraw(host)
+                if isinstance(problem, HostUnreachable) and problem.may_be_lost:
+                    self._remove_learner(host)
+                    lost.append(problem)
+                else:
+                    self._report_and_withdraw(host, problem)
                 failed.append(host.name)
             record_new_cluster(runtime.session, runtime.output.text, self._cluster, rebuild.plan.written_cluster_id)
+        if lost:
+            raise lost[0]  # the runner says how to give up its host
         if failed:
             voters = [member.name for member in self._cluster.probe() if not member.member.isLearner]
             raise Problem("members-not-joined", members=", ".join(failed), serving=", ".join(sorted(voters)))
@@ -118,19 +128,26 @@ class LaterMembers:
         """Move aside the data of a learner that this operation has removed. Any other data is refused."""
         if not has_data(host):
             return
-        runtime = self._rebuild.runtime
+        runtime, plan = self._rebuild.runtime, self._rebuild.plan
         runtime.claim.restarting(host.name, outage=True)
-        runtime.data_gate.set_aside_learner(host, self._rebuild.plan.added_ids.get(host.name))
+        runtime.data_gate.set_aside_learner(host, plan.added_ids.get(host.name), Retirement(rebuild=plan.record))
 
-    def _withdraw(self, host: MemberHost) -> None:
-        """Remove a learner that has failed, and keep its server from starting."""
+    def _report_and_withdraw(self, host: MemberHost, problem: Problem) -> None:
+        """Show the log of a learner that has failed, remove it, and keep its server from starting."""
+        report = self._rebuild.runtime.report_member
+        with suppress(Problem):  # its host may be the cause
+            if report is not None and not isinstance(problem, _PeerPortClosed):
+                report(host)
+        if self._remove_learner(host):
+            with suppress(Problem):  # its failure has been reported, and the next attempt repeats this
+                self._retire_own_learner(host)
+
+    def _remove_learner(self, host: MemberHost) -> bool:
+        """Returns False if its promotion has succeeded after all."""
         listed = self._find(host)
-        if listed is not None and not listed.isLearner:
-            return  # the promotion has succeeded after all
-        if listed is not None:
+        if listed is not None and listed.isLearner:
             remove_member(self._rebuild, listed.ID)
-        with suppress(Problem):  # its failure has been reported, and the next attempt repeats this
-            self._retire_own_learner(host)
+        return listed is None or listed.isLearner
 
     def _record(self, plan: ClusterPlan) -> None:
         self._rebuild.journal.write(RebuildStep.JOIN, StepState.BEGUN, **facts_of(plan))

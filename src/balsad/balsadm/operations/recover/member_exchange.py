@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from balsad.balsadm.base.problem import UserWanted
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.client.messages import Member
-from balsad.errors import MemberNotLearnerError
+from balsad.errors import MemberNotLearnerError, PermissionDeniedError, UserEmptyError
 
 
 def add_member(cluster: ClusterClient, peer_urls: Sequence[str], *, is_learner: bool, old_id: int = 0) -> int:
@@ -21,7 +22,10 @@ def add_member(cluster: ClusterClient, peer_urls: Sequence[str], *, is_learner: 
     def add() -> int | None:
         # Refused until the others have been connected for five seconds.
         if (added := find_at(cluster, peer_urls, old_id)) is None:
-            cluster.run(api.add(peer_urls, is_learner=is_learner, timeout=cluster.timeout_s))
+            try:
+                cluster.run(api.add(peer_urls, is_learner=is_learner, timeout=cluster.timeout_s))
+            except (PermissionDeniedError, UserEmptyError) as error:  # no further attempt would succeed
+                raise UserWanted(error.text) from error
             added = find_at(cluster, peer_urls, old_id)
         return added.ID if added else None
 

@@ -51,8 +51,12 @@ class MemberPlan:
     """Whether a server of another cluster responded at its address."""
     control_planes: ControlPlanes = field(default_factory=ControlPlanes)
     """Those of all members, if its own host has one."""
+    is_awaited: bool = False
+    """Whether a rebuild has planned it as a voter. It is then promoted, even if it is listed as a learner."""
+    record: str = ""
+    """The cluster's encoded `SettledRecord`, for a member that joins a rebuilt cluster."""
     new_id: int = 0
-    """The ID of the new member; 0 until it is added."""
+    """The ID of the new member; 0 until it is added. It is `old_id` for a learner that only needs its promotion."""
 
     # No planner sets the next two fields. They let an interrupted journal of an earlier release resume, in which the
     # member starts from a snapshot (its seed) instead of an empty data dir.
@@ -64,6 +68,14 @@ class MemberPlan:
     @property
     def was_listed(self) -> bool:
         return self.old_id != NOT_LISTED
+
+    @property
+    def is_promoted(self) -> bool:
+        return (self.is_awaited or not self.was_listed) and not self.script_dir
+
+    @property
+    def keeps_data(self) -> bool:
+        return self.was_listed and self.new_id == self.old_id
 
     @property
     def peer_urls(self) -> tuple[str, ...]:

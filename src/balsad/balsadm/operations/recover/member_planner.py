@@ -13,6 +13,7 @@ A member is *nameless* from `member add` until it has joined. An unlisted one is
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.next_command import chain
@@ -24,7 +25,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.detection import defined_peer_url
+from balsad.balsadm.hosts.detection import defined_peer_url, supervisor_of
 from balsad.balsadm.hosts.inspection import host_for_script, reinspect
 from balsad.balsadm.hosts.installed_program import require_not_newer
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
@@ -42,6 +43,8 @@ from balsad.balsadm.operations.recover.partitions import can_test_connections, r
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, report_data_dir
+from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.table.actions import RecoverMember
 
 
@@ -100,6 +103,7 @@ class MemberPlanner:
             control_planes=ControlPlanes() if script_dir else self._find_control_planes(host, is_diagnosed),
         )
         if not script_dir:
+            plan = self._with_rebuild(plan)
             self._require_disk_space(plan)
             self._require_established_program(plan)
             self._require_route_to_peers(host)
@@ -140,15 +144,37 @@ class MemberPlanner:
         The leader may remember its log, so it cannot start empty under that ID, and must be removed first.
         """
         for other in self.others:
-            if not is_nameless_at(other, self._peer_url) or other.member.isLearner:
-                continue
-            try:
-                (position,) = read_positions([host])
-            except FilesInUse:  # a plan does not open the files of a running pod
-                return None
-            if position.member_id == other.member.ID:
+            is_nameless_voter = is_nameless_at(other, self._peer_url) and not other.member.isLearner
+            if is_nameless_voter and self._has_data_of(host, other.member.ID):
                 return other.member.ID
         return None
+
+    def _with_rebuild(self, plan: MemberPlan) -> MemberPlan:
+        """For a member that joins a rebuilt cluster: add the hosts' record, and finish what the rebuild has begun."""
+        voters = [other for other in self.others if other.is_healthy and not other.member.isLearner]
+        if not plan.is_learner or all(voter.revision < REVISIONS_AHEAD for voter in voters):
+            return plan
+        joining = [KnownMember(name=plan.member, peer_urls=plan.peer_urls)]
+        cluster_id = f"{voters[0].cluster_id:x}"
+        record = read_cluster_record(self._session, list(map(known_member, voters)), cluster_id, joining)
+        if record is None:
+            return plan
+        plan = replace(plan, record=record.encode().decode())
+        if record.rebuild is None or plan.member not in record.rebuild.waiting:
+            return plan
+        # The leader may remember the log of a learner that has no name yet.
+        nameless_ids = [other.member.ID for other in self.others if is_nameless_at(other, self._peer_url)]
+        plan = replace(plan, is_awaited=True, old_id=plan.old_id or next(iter(nameless_ids), NOT_LISTED))
+        if plan.was_listed and supervisor_of(plan.host).pid() and self._has_data_of(plan.host, plan.old_id):
+            return replace(plan, new_id=plan.old_id, was_healthy=True)  # it is receiving the data, or has it
+        return plan
+
+    def _has_data_of(self, host: MemberHost, member_id: int) -> bool:
+        try:
+            (position,) = read_positions([host])
+        except FilesInUse:  # a plan does not open the files of a running pod
+            return False
+        return position.member_id == member_id
 
     # ---- its host
 

@@ -37,6 +37,7 @@ from balsad.balsadm.hosts.db_patch import stage_patched
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.retirement import Retirement
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import verification
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
@@ -60,6 +61,7 @@ from balsad.balsadm.operations.recover.survivors import (
     SNAPSHOT,
 )
 from balsad.balsadm.operations.recover.v2_data import KEPT_V2
+from balsad.balsadm.operations.recover.voter_watch import VoterWatch
 from balsad.balsadm.survey.table.situation import RECOVER
 
 SALVAGED: Final = "salvaged.db"
@@ -76,6 +78,9 @@ class NewCluster(Operation[ClusterPlan]):
     def __init__(self, cluster: ClusterClient, journal: Journal) -> None:
         super().__init__(cluster, journal)
         self._source = KeptSource(self)
+        self._voter_watch = VoterWatch(self)
+        self._was_placed = RebuildStep.PLACE in journal.done
+        """Whether an earlier run has started the new cluster."""
         self._staged_patch = ""
         """The ID of the db that this process has had the survivor's host make. That of an earlier one is not used."""
 
@@ -102,10 +107,15 @@ class NewCluster(Operation[ClusterPlan]):
     def running(self) -> Iterator[None]:
         """Remove the new db only after the verification, because the goal compares the members with it."""
         try:
-            yield
+            with self.cluster.watching(self._require_voters):
+                yield
         finally:
             if END in self.journal.done and RebuildStep.COMPARE in self.journal.done:
                 self.journal.discard(NEW_DB, NEW_PATCH)
+
+    def _require_voters(self) -> None:
+        if RebuildStep.PLACE in self.journal.done:
+            self._voter_watch.require_voters()
 
     def implied_goal(self) -> RebuildGoal:
         return RebuildGoal(wanted=self.plan.members)
@@ -122,6 +132,7 @@ class NewCluster(Operation[ClusterPlan]):
             kept_keys=lambda _revision: self._source.read_keys(),
             absent=absent,
             stops_cluster=True,
+            reason=Retirement(rebuild=self.plan.record),
             lost_v2=self._source.lost_v2_keys,
         )
 
@@ -233,9 +244,9 @@ class NewCluster(Operation[ClusterPlan]):
         members = self._await_serving(RebuildStep.JOIN, [plan.first_member])
         record_new_cluster(runtime.session, runtime.output.text, cluster, plan.written_cluster_id)
         is_alone = sum(not member.member.isLearner for member in members) == 1
-        if is_alone and cluster.settled(cluster.accepts_writes):
+        if is_alone and not self._was_placed and cluster.settled(cluster.accepts_writes):
             runtime.output.add_result(serving_alone(runtime.session.connection.label, plan.first_member))
-        LaterMembers(self).join_all()
+        LaterMembers(self).join_all(self._require_voters)
         cluster.follow([*cluster.client.endpoints, *endpoints])
 
     def _await_serving(self, step: RebuildStep, names: Sequence[str]) -> list[MemberStatus]:

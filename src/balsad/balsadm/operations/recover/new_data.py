@@ -35,6 +35,7 @@ from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
 from balsad.balsadm.hosts.db_patch import PatchedDb, write_patch
 from balsad.balsadm.hosts.host_script import archive_name
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.rebuild_record import RebuildRecord
 from balsad.balsadm.operations.recover.db_metadata import lock_leases
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.member_files.remote_db import applied_index
@@ -122,6 +123,8 @@ def write_archives(
     earlier_marks: tuple[str, ...] = (),
     source_index: int = 0,
     patched: PatchedDb | None = None,
+    rebuild: RebuildRecord | None = None,
+    skipped_billions: int = 0,
 ) -> NewData:
     """Rewrite a verified db file in place for a new cluster, and write an archive for each host. Raises Problem.
 
@@ -130,6 +133,8 @@ def write_archives(
     `v2_tree` has the serialized keys of the v2 API, and is empty if there are none.
     `source_index` is the last index of the source's log, if `db` does not show it.
     With `patched`, `db` exists only as changes to the file on the only member's host, and the caller sends those.
+    `rebuild` is stored in the new data, with the new cluster's ID and revision.
+    `skipped_billions` are left to the rebuilds whose revisions are unknown.
     """
     members = {host.name: host.peer_urls for host in hosts}
     disk = ScratchDisk() if patched is None else patched.disk
@@ -137,7 +142,7 @@ def write_archives(
     require_space(directory, len(hosts) * os.path.getsize(db) if includes_db else 0)
     try:
         with open_view(db, disk) as view:
-            bump = revision_bump(last_revision(view), reached)
+            bump = revision_bump(last_revision(view), reached) + skipped_billions * REVISIONS_AHEAD
             skipped = skipped_index(max(source_index, applied_index(view)), last_revision(view) + bump)
         # Each member has its own view of the cluster. The IDs are the same in all, so one db serves every member.
         options = [replace(restore_options(db, name, members, ""), initial_cluster_token=token) for name in members]
@@ -149,7 +154,11 @@ def write_archives(
         else:
             db_id = write_patch(patched, os.path.join(directory, NEW_PATCH))
         record = SettledRecord(
-            revision=revision, rebuilt_at=revision, source_revision=revision - bump, earlier_marks=earlier_marks
+            revision=revision,
+            rebuilt_at=revision,
+            source_revision=revision - bump,
+            earlier_marks=earlier_marks,
+            rebuild=rebuild and replace(rebuild, cluster_id=f"{clusters[0].cluster_id:x}", revision=revision),
         )
         for name, cluster in zip(members, clusters, strict=True):
             with packed(os.path.join(directory, archive_name(name)), db, db_id) as place:

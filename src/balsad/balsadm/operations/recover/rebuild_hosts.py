@@ -43,6 +43,8 @@ from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
+from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 
 
 class HostSilent(Problem):
@@ -93,7 +95,12 @@ class HostFinder:
             raise self._host_refusal(first_failure, [member.name for member, _ in roster.unexamined])
 
         # A fix by hand can drop a server from the member list and leave it running with its data: a stray.
-        other_servers = (*self._peers_of_source(roster), *roster.strays, *roster.declared_gone)
+        other_servers = (
+            *self._peers_of_source(roster),
+            *roster.strays,
+            *roster.declared_gone,
+            *self._waiting(old_cluster),
+        )
         unlisted = {member.name: member for member in other_servers if member.name not in old_cluster.names}
         members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)
         self._warn_of_unreadable_hosts(roster, members)
@@ -108,6 +115,19 @@ class HostFinder:
             return member if server is None else replace(member, name=server.name)
 
         return replace(listed, members=tuple(on_all(listed.members, named)))
+
+    def _waiting(self, known: Membership) -> list[KnownMember]:
+        """List the members that an earlier rebuild has stopped and not added. No member list has them."""
+        if known.index < REVISIONS_AHEAD:  # a rebuild also raises the Raft index
+            return []
+        present = [member for member in known.members if member.name not in self.request.action.gone]
+        former = []
+        if not present and (config := self.session.connection.cluster):  # only the hosts that wait have the record
+            former = [member for listed in self.session.recorded[-2:] for member in listed.members]
+            former += [KnownMember(name=name) for name in config.settings.get("hosts", {})]
+        former = [member for member in former if member.name not in known.names]
+        record = read_cluster_record(self.session, present, known.cluster_id, former)
+        return [] if record is None or record.rebuild is None else record.rebuild.missing_from(known.members)
 
     def _warn_of_unreadable_hosts(self, roster: Roster, members: Sequence[KnownMember]) -> None:
         """Name, once, each host that may hide a further server. The members' own hosts are checked by `find_hosts`."""

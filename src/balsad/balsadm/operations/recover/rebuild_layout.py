@@ -39,7 +39,7 @@ from balsad.balsadm.operations.recover.outage_gate import find_emptied_members, 
 from balsad.balsadm.operations.recover.partitions import refuse_partitioned
 from balsad.balsadm.operations.recover.rebuild_hosts import FoundMembers, HostFinder
 from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest, wanted_members
-from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.operations.recover.succession import earlier_rebuilds, reached_revision
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import report_data_dir
 from balsad.balsadm.texts import Note
@@ -81,6 +81,8 @@ class LayoutPlanner:
         may_lack_members = not request.names_members and sum(bool(member.id) for member in old_cluster.members) <= 1
         lists = [old_cluster, self.source_members]
         refuse_second_cluster(self.cluster, hosts, gone, lists, may_lack_members=may_lack_members)
+        reached = reached_revision(self.session, self.output, self.cluster, request.origin)
+        earlier = earlier_rebuilds(self.output, hosts)
         return ClusterPlan(
             hosts=tuple(hosts),
             members=tuple(joining_names),
@@ -91,7 +93,8 @@ class LayoutPlanner:
             old_cluster_id=self.session.recorded_id,
             old_members=old_cluster.members,
             origin=request.origin,
-            old_revision_min=reached_revision(self.session, self.output, self.cluster, request.origin),
+            old_revision_min=max(reached, earlier.revision),
+            may_follow_rebuild=earlier.may_lack_one,
         )
 
     def _left_behind(self, known: Membership, hosts: Sequence[MemberHost]) -> tuple[KnownMember, ...]:

@@ -32,6 +32,7 @@ from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildS
 from balsad.balsadm.operations.recover.rebuild_files import find_lost_file, restore_record
 from balsad.balsadm.operations.recover.survivor_copy import newer_logs
 from balsad.balsadm.operations.recover.survivors import choose_survivor
+from balsad.balsadm.operations.recover.voter_watch import require_voters_present, voter_hosts
 from balsad.balsadm.survey.member_files.positions import DataPosition
 
 _NEWEST: Final = "newest_member"
@@ -46,6 +47,8 @@ def steps_to_repeat(operation: Operation[ClusterPlan]) -> Sequence[RebuildStep]:
     if RebuildStep.PLACE not in done and (lost := find_lost_file(plan, operation.journal)):
         _discard_new_data(operation, lost)
         return [step for step in _FROM_STOP if step in done]
+    if RebuildStep.PLACE in done:
+        require_voters_present(voter_hosts(plan))
     if RebuildStep.PLACE in done and plan.later_hosts and RebuildStep.JOIN not in done:
         restore_record(plan, operation.journal)
     if RebuildStep.STOP not in done:

@@ -9,7 +9,8 @@ backup comes first only if the plan cannot rule out a loss.
 With --print, the steps end after the empty log: the operator runs a script that does the rest on the host.
 
 A member that the cluster does not list joins as a learner, and is promoted once it has the data: a voter that does
-not respond yet would take the quorum from a cluster of one.
+not respond yet would take the quorum from a cluster of one. So does one that an interrupted rebuild has left as a
+learner. If that one runs, it is only promoted.
 
 The runner in engine/ executes `steps()`, and repeats an interrupted one. A step that returns a plan replaces
 `self.plan`. `plan.script_dir` is the directory of --print, and empty without that flag. The runner has two checks: the
@@ -80,8 +81,7 @@ class ReplaceMember(Operation[MemberPlan]):
 
     def intent(self) -> Intent:
         plan = self.plan
-        is_promoted = not plan.was_listed and not plan.script_dir
-        is_learner = plan.is_learner and not is_promoted
+        is_learner = plan.is_learner and not plan.is_promoted
         return Intent(
             hosts=() if plan.script_dir else (plan.host,),
             removed=(plan.old_id,),
@@ -97,7 +97,7 @@ class ReplaceMember(Operation[MemberPlan]):
     def displacement(self) -> Displacement | None:
         """Name the data that is still to be moved aside, so that the data gate can check it for lost writes."""
         plan = self.plan
-        if plan.script_dir or MemberStep.PLACE in self.journal.done:
+        if plan.script_dir or plan.keeps_data or MemberStep.PLACE in self.journal.done:
             return None
         return Displacement.of_member(self.cluster, plan.host, plan.old_id)
 
@@ -150,13 +150,13 @@ class ReplaceMember(Operation[MemberPlan]):
             )
             return [back_up, replace(exchange, disrupts=disruption), make, write]
 
-        steps = [back_up] if self._needs_backup() else []
-        steps.append(Step(MemberStep.STOP, self._stop, text_fields | {"host": host.place}, disruption))
-        steps += [exchange, make]
-        steps.append(
-            Step(MemberStep.PLACE, self._place, text_fields | {"path": plan.host.data_dir}, starts=(plan.host,))
-        )
-        if not plan.was_listed:
+        stop = Step(MemberStep.STOP, self._stop, text_fields | {"host": host.place}, disruption)
+        place = Step(MemberStep.PLACE, self._place, text_fields | {"path": plan.host.data_dir}, starts=(plan.host,))
+        steps = []
+        if not plan.keeps_data:
+            steps = [back_up] if self._needs_backup() else []
+            steps += [stop, exchange, make, place]
+        if plan.is_promoted:
             steps.append(Step(MemberStep.PROMOTE, self._promote, text_fields))
         steps.append(Step(MemberStep.COMPARE, self._await_and_clean_up, text_fields))
         steps += plan.control_planes.restart_steps([plan.host])
@@ -167,6 +167,8 @@ class ReplaceMember(Operation[MemberPlan]):
     def outcome(self) -> Outcome:
         plan, host = self.plan, self._host
         done = Note("member.done", {"name": plan.member, "aside": host.old_data_dir, "host": host.place})
+        if plan.keeps_data:
+            done = Note("member.promoted", {"name": plan.member})
         if plan.script_dir:
             script = shlex.quote(script_name(plan.member))
             done = Note("member.printed", {"name": plan.member, "path": plan.script_dir, "script": script})
@@ -175,7 +177,11 @@ class ReplaceMember(Operation[MemberPlan]):
             restarted = list(plan.control_planes.hosts)
             next_steps.append(advise_restart_of_clients(plan.member, restarted))
         return Outcome(
-            result={"member": plan.member, "id": f"{plan.new_id:x}", "aside": host.old_data_dir},
+            result={
+                "member": plan.member,
+                "id": f"{plan.new_id:x}",
+                "aside": "" if plan.keeps_data else host.old_data_dir,
+            },
             sentences=(done,),
             next_steps=tuple(next_steps),
             findings=tuple(plan.control_planes.await_ready(self.runtime.output, restarted)),
@@ -223,7 +229,7 @@ class ReplaceMember(Operation[MemberPlan]):
         # The recorded ID is preferred: if another member has failed since, there is no leader until this one starts.
         recorded_id = self.runtime.baseline.cluster_id
         cluster_id = int(recorded_id, 16) if recorded_id else self.cluster.leader().cluster_id
-        write_empty_archive(self._archive, plan.new_id, cluster_id, plan.data_version)
+        write_empty_archive(self._archive, plan.new_id, cluster_id, plan.data_version, plan.record.encode())
         return plan
 
     def _place(self) -> None:

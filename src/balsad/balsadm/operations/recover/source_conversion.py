@@ -117,6 +117,8 @@ def write_new_data(
         earlier_marks=marks,
         source_index=source_index,
         patched=patched,
+        rebuild=plan.record,
+        skipped_billions=int(plan.may_follow_rebuild),
     )
     if plan.later_hosts:
         Path(directory, RECORD_NAME).write_bytes(data.record.encode())

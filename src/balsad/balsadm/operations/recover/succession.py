@@ -3,8 +3,9 @@
 No single place knows the old cluster's last revision after an outage, so every place that may know it is asked. One
 that cannot be read must not prevent the repair.
 
-The planner of a rebuild calls `reached_revision` and `revisions_on_hosts`. The operation calls `start_timeline` before
-the new members start. A *timeline* is one unbroken history of revisions in a backup target; each restore begins one.
+The planner of a rebuild calls `reached_revision`, `earlier_rebuilds` and `revisions_on_hosts`. The operation calls
+`start_timeline` before the new members start. A *timeline* is one unbroken history of revisions in a backup target;
+each restore begins one.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from balsad.balsadm.backup.catalog.restores import RestoreOrigin, highest_revision, record_restore
 from balsad.balsadm.backup.catalog.store import load_catalog
@@ -29,6 +30,7 @@ from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.retirement import HostRecords, read_records
 from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
@@ -53,6 +55,37 @@ def reached_revision(
         else:
             revisions.append(highest_revision(catalog, _identity(session, cluster_id=""), origin))
     return max(revisions, default=0)
+
+
+class EarlierRebuilds(NamedTuple):
+    revision: int
+    """The highest at which one has begun; 0 without any."""
+    may_lack_one: bool
+    """Whether a record that could name another is unknown."""
+
+
+def earlier_rebuilds(output: Reporter, hosts: Sequence[MemberHost]) -> EarlierRebuilds:
+    """Read the hosts' records. A member that has served alone may be lost, together with the journal of its rebuild."""
+
+    def read(host: MemberHost) -> HostRecords | Problem:
+        try:
+            return read_records(host)
+        except Problem as problem:
+            return problem
+
+    revisions, may_lack_one = [0], False
+    for host, records in zip(hosts, on_all(hosts, read), strict=True):
+        if isinstance(records, Problem):
+            reason = output.text.reason(records.id, records.facts)
+            output.add_note("rebuild.database-unread", member=host.name, reason=reason)
+            may_lack_one = True
+        elif records.rebuild is not None:
+            revisions.append(records.rebuild.revision)
+        elif records.settled is not None:
+            revisions.append(records.settled.rebuilt_at or 0)
+        elif records.retirement is not None and records.retirement.is_unknown:
+            may_lack_one = True
+    return EarlierRebuilds(max(revisions), may_lack_one)
 
 
 def revisions_on_hosts(output: Reporter, hosts: Sequence[MemberHost]) -> list[int]:

@@ -21,7 +21,7 @@ from balsad.balsadm.base.problem import NotOnLoopback, OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, UnitMasked
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.placement import is_retired
+from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import HostUnreachable
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
@@ -110,6 +110,14 @@ def _is_of_this_cluster(facts: Facts, peers: set[str], lead: Installation, posit
     return False
 
 
+def _is_stopped_for_good(facts: Facts, server: Installation) -> bool:
+    """Whether it is retired, and cannot be waiting for a rebuild whose plan is unknown. Raises Problem."""
+    retirement = read_records(server.host).retirement
+    if retirement is None:
+        return False
+    return retirement.is_removed or facts.has_rebuild_record or not facts.may_be_rebuilt
+
+
 def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Facts:
     """Return the facts with the servers that could rejoin. A running one is asked whether it has another history."""
     installed, retired = [], set()
@@ -117,7 +125,7 @@ def with_unlisted(context: SearchContext, servers: Sequence[Installation]) -> Fa
         endpoints = () if server.running is None else tuple(server.running.endpoints)
         installed.append(KnownMember(name=server.name, peer_urls=server.host.peer_urls, client_urls=endpoints))
         with suppress(Problem):  # it is then offered back, on the condition that it was not removed on purpose
-            if server.running is None and is_retired(server.host):
+            if server.running is None and _is_stopped_for_good(context.facts, server):
                 retired.add(server.name)
     facts = replace(context.facts, installed=tuple(installed), retired=frozenset(retired))
 

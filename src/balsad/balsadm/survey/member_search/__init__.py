@@ -9,5 +9,6 @@ configured.py        the members that only settings name
 callers.py           the hosts that connect to the peer port of a member that knows no other
 rivals.py            looks for second clusters; rival_reports.py interprets the responses
 revision_gaps.py     members of one cluster with different revisions
+waiting_members.py   members that a rebuild has stopped and not added again, from the records on the hosts
 missing_members.py   members of the cluster file that the cluster has lost; forced_removal.py, how it lost them
 """

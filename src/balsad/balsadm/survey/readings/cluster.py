@@ -24,8 +24,9 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.verdict import ClusterState, Health
-from balsad.balsadm.survey.readings.copies import DataCopy
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD, DataCopy
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION, DataState, HostAccess, HostEvidence, Rival, Stranger
+from balsad.balsadm.survey.readings.rebuild import RetiredServer, UnfinishedRebuild
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.protection.health import BackupHealth
@@ -268,7 +269,7 @@ class Facts:
     are_copies_read: bool = False
     """Whether the search for `copies` has run. Single copies may still be in `unread`."""
     retired: frozenset[str] = frozenset()
-    """The names of those in `installed` that balsadm has removed."""
+    """The names of those in `installed` that balsadm is known to have stopped for good."""
     installed: tuple[KnownMember, ...] = ()
     """The servers that are set up for this cluster at peer URLs that its member list lacks.
 
@@ -284,6 +285,11 @@ class Facts:
     """The refusal of ssh or sudo, if that is why the members or their certificates are unknown."""
     removed_here: KnownMember | None = None
     """This machine's member, if it has data but the cluster does not list it."""
+    unfinished_rebuild: UnfinishedRebuild | None = None
+    has_rebuild_record: bool = False
+    """Whether a host has shown which members the rebuild that has made this cluster had planned."""
+    retired_here: RetiredServer | None = None
+    """This machine's server, if balsadm has stopped it and no rebuild is known to wait for it."""
     alarms: Mapping[str, str] = field(default_factory=dict)
     """Alarms by the member's id."""
     behind: Mapping[str, Divergence] = field(default_factory=dict)
@@ -337,6 +343,16 @@ class Facts:
     @property
     def has_quorum(self) -> bool:
         return self.state not in (None, ClusterState.NO_QUORUM, ClusterState.UNKNOWN)
+
+    @property
+    def may_be_rebuilt(self) -> bool:
+        """Whether a member has one of the revisions at which a rebuild starts."""
+        return any((member.known_revision or 0) >= REVISIONS_AHEAD for member in self.members)
+
+    @property
+    def waiting_names(self) -> tuple[str, ...]:
+        """The members that a rebuild has stopped, and that have not become voters."""
+        return () if self.unfinished_rebuild is None else self.unfinished_rebuild.names
 
     @property
     def may_be_new(self) -> bool:

@@ -12,6 +12,7 @@ clones.py            the rule for a member that runs on a copy of another's data
 moved_hosts.py       the rule for hosts with new addresses
 members.py           rules for single members of a cluster that has a quorum
 nameless_members.py  the rule for a member of such a cluster that is listed without a name
+waiting_members.py   rules for the members that a rebuild has stopped and not added again
 history_choice.py    the rule for a copy that has writes which the cluster lacks
 sources.py           rules for what must be settled before a new cluster is made
 best_source.py       rules that choose the data of a new cluster, among those of source_candidates.py

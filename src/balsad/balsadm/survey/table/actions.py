@@ -31,6 +31,20 @@ class KeepCurrent:
     """Record that the operator does not want the writes that only files and backups have."""
 
 
+@dataclass(frozen=True)
+class RecordNewCluster:
+    """Put the ID of a cluster that was rebuilt from another machine in this machine's cluster file."""
+
+    cluster_id: str
+
+
+@dataclass(frozen=True)
+class RestartControlPlanes:
+    """Restart Kubernetes on the hosts of these members, as their rebuild would have done."""
+
+    members: tuple[str, ...]
+
+
 Options: TypeAlias = dict[str, str | tuple[str, ...] | bool]
 """The values of a command's flags, by name. An empty or false value stands for a flag that is not given."""
 
@@ -76,7 +90,7 @@ class Operate:
         return of_plain(cls, fields) if fields.get("kind") == cls.command else None
 
 
-RecoveryAction: TypeAlias = StartMembers | KeepCurrent | Operate
+RecoveryAction: TypeAlias = StartMembers | KeepCurrent | RecordNewCluster | RestartControlPlanes | Operate
 
 
 @dataclass(frozen=True)

@@ -65,6 +65,7 @@ class SituationId(StrEnum):
     DIVERGENT_TIE = "divergent-tie"
     ABSENT = "absent"
     BLANK = "blank"
+    UNFINISHED_REBUILD = "unfinished-rebuild"
     UNJOINED = "unjoined"
     UNSTARTED = "unstarted"
     ZOMBIE = "zombie"

@@ -23,6 +23,8 @@ class KeptCluster(Kept):
     the member                                          history
     has only damaged files, and has never joined        UNKNOWN
     has no readable log or db file                      SAME; UNKNOWN if it runs and its files are in use
+    is of the cluster that a rebuild has replaced, and  UNKNOWN: its keys may have been deleted since
+    was not ahead of that rebuild's source
     has another cluster ID                              DIFFERENT
     has committed or applied more than the cluster      DIFFERENT
     has removed a member of the cluster                 DIFFERENT
@@ -45,6 +47,8 @@ class KeptCluster(Kept):
     """Whether its files belong to a member that they had removed before this operation."""
     is_unidentified: bool = False
     """Whether its files are unreadable, and it has never joined them. The files may be those of an earlier cluster."""
+    precedes_rebuild: bool = False
+    """Whether its files are of the cluster that they have replaced, and end at or before the source of theirs."""
     read_log: Callable[[], DataPosition | None] = lambda: None
     """Transfers the log of one of them, or returns None. Only a plan calls it."""
 
@@ -74,6 +78,8 @@ class KeptCluster(Kept):
             return Match.UNKNOWN
         if not position.has_data:
             return Match.UNKNOWN if position.is_reported else Match.SAME
+        if self.precedes_rebuild and self.samples is not Match.DIFFERENT:
+            return Match.UNKNOWN
         if self._contradicts_cluster(position):
             return Match.DIFFERENT
         return self.samples if position.revision > 1 else Match.SAME

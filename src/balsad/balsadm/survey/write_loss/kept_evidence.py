@@ -29,6 +29,8 @@ from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.served_writes import look_up_in_member
+from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
+from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.errors import PermissionDeniedError, UserEmptyError
@@ -77,11 +79,25 @@ def examine_cluster(cluster: ClusterClient, host: MemberHost, member_id: int, po
         revision=revision,
         member_ids=frozenset(f"{member.member.ID:x}" for member in others),
         is_former_member=position.has_log and position.member_id not in listed_ids,
+        precedes_rebuild=revision >= REVISIONS_AHEAD and _precedes_rebuild(cluster, alive, position),
     )
     endpoints = [member.endpoint for member in alive if member.revision == revision]
     sampled = _compare_with_cluster(cluster, sample.until(revision), endpoints)
     read_log = partial(_read_kept_log, cluster, max(alive, key=lambda member: member.is_healthy))
     return replace(kept, samples=sampled.match, has_last_write=sampled.has_last_write, read_log=read_log)
+
+
+def _precedes_rebuild(cluster: ClusterClient, members: Sequence[MemberStatus], position: DataPosition) -> bool:
+    """Compare a member of another cluster with the source of the rebuild that has made this one."""
+    if position.cluster_id in (0, members[0].cluster_id):
+        return False
+    known = [KnownMember(name=member.name, peer_urls=tuple(member.member.peerURLs)) for member in members]
+    with visiting(DISK_WORK_S):
+        record = read_cluster_record(cluster.session, known, f"{members[0].cluster_id:x}")
+    if record is None or record.source_revision is None:
+        return False
+    replaced_id = record.rebuild.replaced_id if record.rebuild else ""
+    return replaced_id in ("", f"{position.cluster_id:x}") and position.revision <= record.source_revision
 
 
 def _hides_history(position: DataPosition) -> bool:

@@ -1,0 +1,71 @@
+"""What may have changed while an operation was interrupted. The runner checks it before the remaining steps."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any, Final
+
+from balsad.balsadm.base.journal import (
+    BASELINE,
+    Journal,
+    OutdatedError,
+)
+from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.problem import REFUSED, Problem, UserWanted
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.operations.engine import abandon
+from balsad.balsadm.operations.engine.host_checks import check_disks
+from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
+from balsad.balsadm.operations.engine.intent import Intent
+from balsad.balsadm.operations.engine.steps import (
+    Operation,
+)
+from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.survey.member_search.member_hosts import has_data
+
+USER: Final = "user"
+"""The journal fact with the name of the etcd user as which the first run has logged in."""
+
+
+class PlanOvertaken(Problem):
+    """Another operation has run since this one was interrupted. Nothing was changed."""
+
+
+def refuse_overtaken(journal: Journal) -> None:
+    """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
+    if is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)]):
+        raise PlanOvertaken("operation-overtaken", code=REFUSED, repair=journal.id)
+
+
+def require_same_cluster(operation: Operation[Any]) -> None:
+    """Raises OutdatedError if the cluster was reinstalled or restored during the interruption."""
+    cluster = operation.cluster
+    if expected := operation.journal.facts.get(BASELINE, {}).get("cluster_id"):
+        found = [response.cluster_id for response in cluster.memberships(cluster.client.endpoints)]
+        if expected not in found and 2 * len(found) > len(cluster.client.endpoints):
+            raise OutdatedError("cluster-replaced", found=found[0], expected=expected)
+
+
+def require_disks_if_reachable(intent: Intent, host: MemberHost) -> None:
+    """A host may have booted without a disk during the interruption. The remaining steps may not need every host."""
+    with suppress(HostUnreachable):
+        check_disks(host, intent)
+
+
+def start_if_stopped(output: Reporter, host: MemberHost) -> None:
+    """Without its data, a member would found an empty cluster. An unreachable host is reported by the next wait."""
+    with suppress(HostUnreachable):
+        supervisor = supervisor_of(host)
+        if not supervisor.state().running and has_data(host):
+            output.add_note("recover.starts-stopped", member=host.name, host=host.place)
+            supervisor.start()
+
+
+def require_first_user(session: ClusterSession, output: Reporter, journal: Journal) -> None:
+    """Raises UserWanted. The cluster may be down, and would refuse requests only after further steps."""
+    if (user := journal.facts.get(USER)) and not session.connection.user:
+        refusal = UserWanted(output.text("recover.began-as", user=user))
+        raise refusal.suggest(balsadm("recover resume", "--user", user))

@@ -1,0 +1,242 @@
+"""Finds the members that a rebuild has stopped and not added again, from the records on the hosts. It needs no journal.
+
+The member list lacks them, so the rest looks like a healthy cluster. The records in the members' data and that of this
+machine's server name the planned members (hosts/rebuild_record.py). A planned member that is no voter *waits*, unless
+any record says that it has joined or was removed. Its own host must confirm that before `recover` adds it unasked.
+
+The hosts' locks show whether an operation is still at work.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster.member_records import KnownMember
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.hosts.data_origin import SettledRecord
+from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.evidence import NotInstalled
+from balsad.balsadm.hosts.local_clusters import find_installed
+from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.installers import Installer
+from balsad.balsadm.hosts.rebuild_record import RebuildRecord, agreed_record, is_same_server
+from balsad.balsadm.hosts.repair_lock import LockState
+from balsad.balsadm.hosts.retirement import HostRecords, read_records
+from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, on_all
+from balsad.balsadm.survey.inputs import Depth, Sources
+from balsad.balsadm.survey.member_search.member_hosts import inspect_member
+from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, OpenRepair, Unread
+from balsad.balsadm.survey.readings.rebuild import (
+    RetiredBecause,
+    RetiredServer,
+    UnfinishedRebuild,
+    WaitingHost,
+    WaitingMember,
+)
+
+_MISSED_RENEWALS: Final = 2
+"""After so many, the holder of a lock is reported as interrupted. An operation still waits for the lock to expire."""
+
+
+@dataclass(frozen=True, slots=True)
+class ServerRecords:
+    """The records of one server, or why they could not be read."""
+
+    member: KnownMember
+    installation: Installation
+    records: HostRecords = field(default_factory=HostRecords)
+    failure: Problem | None = None
+
+
+def read_server(session: ClusterSession, member: KnownMember, found: Installation | None = None) -> ServerRecords:
+    """`found` is its installation, if that is known. It can run in a thread."""
+    installation = found or inspect_member(session, member)
+    if isinstance(installation.problem, HostUnreachable) or not installation.host.data_dir:
+        return ServerRecords(member, installation, failure=installation.problem)
+    try:
+        return ServerRecords(member, installation, read_records(installation.host))
+    except Problem as problem:
+        return ServerRecords(member, installation, failure=problem)
+
+
+def read_cluster_record(
+    session: ClusterSession, members: Sequence[KnownMember], cluster_id: str, joining: Sequence[KnownMember] = ()
+) -> SettledRecord | None:
+    """Combine what the hosts of a rebuilt cluster's members know about its origin. Unreadable ones are skipped.
+
+    Of the `joining` servers, only a record that names this cluster counts: they may have the data of an earlier one.
+    """
+    if session.connection.statefulset is not None:
+        return None
+    servers = on_all([*members, *joining], lambda member: read_server(session, member))
+    rebuild = agreed_record((server.records.rebuild for server in servers), cluster_id)
+    for server in servers[: len(members)]:
+        if (settled := server.records.settled) is not None and settled.rebuilt_at is not None:
+            return replace(settled, rebuild=rebuild, is_control_plane_restarted=False)
+    return None if rebuild is None else SettledRecord(revision=rebuild.revision, rebuild=rebuild)
+
+
+def with_waiting_members(sources: Sources, facts: Facts, visited: Mapping[str, Installation], depth: Depth) -> Facts:
+    """Add the unfinished rebuild, this machine's retired server, and an operation that runs on another machine."""
+    session = sources.session
+    own = on_all(_unlisted_local_servers(session, facts), lambda member: read_server(session, member))
+    listed = []
+    if facts.may_be_rebuilt:
+        listed = on_all(facts.members, lambda member: read_server(session, _known(member), visited.get(member.name)))
+    record = agreed_record((server.records.rebuild for server in (*listed, *own)), _cluster_id(facts))
+    facts = replace(facts, has_rebuild_record=record is not None)
+    if record is not None:
+        facts = _with_unfinished(sources, facts, record, listed, own, depth)
+    facts = _with_local_server(sources, facts, own)
+    if facts.state is not None and facts.waiting_names:
+        facts = replace(facts, state=LOWERED_STATES.get(facts.state, facts.state))
+    return facts
+
+
+def _known(member: MemberFacts) -> KnownMember:
+    return KnownMember(name=member.name, id=member.id, peer_urls=member.peer_urls)
+
+
+def _cluster_id(facts: Facts) -> str:
+    """Return the ID that a member reports, or else that in the files of a stopped one."""
+    ids = [member.cluster_id for member in facts.members if member.is_alive]
+    positions = filter(None, (member.host.position for member in facts.members))
+    ids += [f"{position.cluster_id:x}" for position in positions if position.cluster_id]
+    return ids[0] if ids else ""
+
+
+# ---- the rebuild
+
+
+def _with_unfinished(
+    sources: Sources,
+    facts: Facts,
+    record: RebuildRecord,
+    listed: Sequence[ServerRecords],
+    own: Sequence[ServerRecords],
+    depth: Depth,
+) -> Facts:
+    def examine(member: KnownMember) -> ServerRecords | None:
+        """Only a thorough survey visits its host, which may be off."""
+        read = next((server for server in own if is_same_server(member, server.member)), None)
+        return read or (read_server(sources.session, member) if depth.is_thorough else None)
+
+    missing = record.missing_from(map(_known, facts.voters))
+    waiting = []
+    for member, server in zip(missing, on_all(missing, examine), strict=True):
+        if server is not None and server.records.retirement is not None and server.records.retirement.is_removed:
+            continue
+        learner = next((other.name for other in facts.members if is_same_server(member, _known(other))), "")
+        host = _state_of_host(server, record, is_listed=bool(learner))
+        waiting.append(WaitingMember(name=member.name, peer_url=member.peer_urls[0], host=host, learner=learner))
+
+    serving = {member.name for member in facts.voters if member.is_alive} if depth.is_thorough else set()
+    stale = [server.member.name for server in listed if server.member.name in serving and _needs_restart(server)]
+    if not waiting and not stale:
+        return facts
+    unfinished = UnfinishedRebuild(
+        operation=record.operation,
+        machine=record.machine,
+        cluster_id=record.cluster_id,
+        replaced_id=record.replaced_id,
+        waiting=tuple(waiting),
+        control_planes=tuple(stale),
+    )
+    repair = facts.repair or _running_operation(sources, [*own, *listed], depth)
+    return replace(facts, unfinished_rebuild=unfinished, repair=repair)
+
+
+def _state_of_host(server: ServerRecords | None, record: RebuildRecord, *, is_listed: bool) -> WaitingHost:
+    if server is None or isinstance(server.failure, HostSkipped):
+        return WaitingHost.NOT_VISITED
+    failure, own = server.failure, server.records.rebuild
+    if isinstance(failure, NotInstalled) or (isinstance(failure, HostUnreachable) and failure.may_be_lost):
+        return WaitingHost.LOST
+    agrees = own is not None and own.cluster_id == record.cluster_id and server.member.name in own.waiting
+    # An unlisted server with data may have joined, and then have been removed by hand.
+    has_expected_files = is_listed or server.records.retirement is not None
+    return WaitingHost.READY if agrees and has_expected_files else WaitingHost.UNCONFIRMED
+
+
+def _needs_restart(server: ServerRecords) -> bool:
+    settled = server.records.settled
+    if settled is None or settled.rebuild is None or settled.is_control_plane_restarted:
+        return False
+    return _has_control_plane(server.installation)
+
+
+def _has_control_plane(installation: Installation) -> bool:
+    with suppress(Problem):  # the visit to its host reports that
+        return installation.installer is Installer.KUBEADM and supervisor_of(installation.host).has_api_server()
+    return False
+
+
+def _running_operation(sources: Sources, servers: Sequence[ServerRecords], depth: Depth) -> OpenRepair | None:
+    """Read the lock of one host: an operation takes those of all. A thorough survey waits to see it renewed."""
+    hosts = [server.installation.host for server in servers if server.records.rebuild is not None]
+    limit_s = _MISSED_RENEWALS * TIMING.renew_s
+
+    def is_recent(lock: LockState) -> bool:
+        return bool(lock.text) and abs(lock.age_s) <= limit_s
+
+    for host in hosts:
+        with suppress(Problem):  # an operation would be refused by the lock itself
+            store = supervisor_of(host).lock()
+            first = lock = store.read()
+            if not first.text:
+                continue
+            while depth.is_thorough and is_recent(lock) and lock.renewed_at == first.renewed_at:
+                if lock is first:
+                    sources.output.status("survey.awaits-lock", seconds=round(limit_s))
+                time.sleep(2 * TIMING.poll_s)
+                lock = store.read()
+            return OpenRepair(id=lock.text.partition(" #")[0], is_running=True) if is_recent(lock) else None
+    return None
+
+
+# ---- this machine's server
+
+
+def _unlisted_local_servers(session: ClusterSession, facts: Facts) -> list[KnownMember]:
+    """List this machine's servers that are set up for the cluster, and are not among its members."""
+    detected = session.connection.detected
+    if detected is not None:
+        servers = [KnownMember(name=detected.member, peer_urls=detected.peer_urls)]
+    else:
+        known = [*map(_known, facts.members), *(old for record in session.recorded for old in record.members)]
+        peer_urls = {url for member in known for url in member.peer_urls}
+        servers = []
+        with suppress(Problem):  # this machine has no shell, and so no server that balsadm has retired
+            for found in find_installed():
+                if peer_urls.intersection([*found.server.peer_urls, *(url for _, url in found.initial_peers)]):
+                    servers.append(KnownMember(name=found.server.name, peer_urls=found.server.peer_urls))
+    members = list(map(_known, facts.members))
+    return [own for own in servers if own.peer_urls and not any(is_same_server(own, member) for member in members)]
+
+
+def _with_local_server(sources: Sources, facts: Facts, own: Sequence[ServerRecords]) -> Facts:
+    """Name a retired server of this machine for which no rebuild waits. Without a quorum, the list may be outdated."""
+    for server in own:
+        name, retirement = server.member.name, server.records.retirement
+        if name in facts.waiting_names:  # its data, if it has any, is that of a removed learner
+            return replace(facts, removed_here=None)
+        if server.failure is not None and facts.has_quorum:
+            reason = sources.output.text.reason(server.failure.id, server.failure.facts)
+            return replace(facts, unread=(*facts.unread, Unread(source="hosts", about=name, reason=reason)))
+        if retirement is not None and facts.has_quorum:
+            because = RetiredBecause.LEFT_OUT if facts.has_rebuild_record else RetiredBecause.UNKNOWN
+            retired = RetiredServer(
+                name=name,
+                peer_url=server.member.peer_urls[0],
+                reason=RetiredBecause.REMOVED if retirement.is_removed else because,
+                has_control_plane=_has_control_plane(server.installation),
+            )
+            return replace(facts, retired_here=retired)
+    return facts

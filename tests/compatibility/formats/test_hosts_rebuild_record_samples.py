@@ -1,0 +1,44 @@
+"""The records that a rebuild leaves on the hosts stay readable, and a changed one counts as unknown."""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from balsad.balsadm.hosts.data_origin import SettledRecord, parse_record
+from balsad.balsadm.hosts.retirement import REMOVED, parse_retirement
+
+SAMPLES = Path(__file__).parents[1] / "samples/hosts"
+WAITING = (SAMPLES / "0.7.0/member-waiting").read_text()
+SETTLED = (SAMPLES / "0.7.0/balsad-settled").read_text()
+WITHOUT_PLAN = SettledRecord(revision=1000000004, rebuilt_at=1000000004, source_revision=4)
+
+
+def test_the_records_of_0_6_0_are_read_without_a_plan():
+    assert parse_retirement((SAMPLES / "0.6.0/member").read_text()).is_unknown
+    assert parse_record((SAMPLES / "0.6.0/balsad-settled").read_text()) == WITHOUT_PLAN
+
+
+def test_both_records_have_the_plan_of_the_rebuild():
+    rebuild = parse_retirement(WAITING).rebuild
+
+    assert (rebuild.cluster_id, rebuild.revision, rebuild.first_member) == ("89326789c192832a", 1000000004, "m1")
+    assert ([member.name for member in rebuild.members], rebuild.waiting) == (["m1", "m2"], ("m2",))
+    assert parse_record(SETTLED) == replace(WITHOUT_PLAN, rebuild=rebuild)
+
+
+def test_a_removed_member_is_recognized():
+    assert parse_retirement((SAMPLES / "0.7.0/member-removed").read_text()) == REMOVED
+
+
+@pytest.mark.parametrize(("old", "new"), [('["m2"]', '["m1"]'), ("41897", "2380"), ('"checksum"', '"other"')])
+def test_an_edited_plan_is_unknown(old, new):
+    assert parse_retirement(WAITING.replace(old, new)).is_unknown
+    assert parse_record(SETTLED.replace(old, new)) == WITHOUT_PLAN
+
+
+@pytest.mark.parametrize(
+    "text", ["", WAITING[:-20], "[]", "null", "[" * 60000, WAITING.replace(": 1,", ": 2,")], ids=len
+)
+def test_a_damaged_record_or_a_later_format_is_unknown(text):
+    assert parse_retirement(text).is_unknown
