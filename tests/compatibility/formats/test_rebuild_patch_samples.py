@@ -3,11 +3,14 @@
 import gzip
 import json
 
+import pytest
+
 from balsad.balsadm.base.plain import of_plain
 from balsad.balsadm.hosts.db_patch import stage_patched
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import revision_of
 from balsad.balsadm.survey.member_files.local_positions import DbState
+from tests.kit.hosts.toolboxes import use_toolbox
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLES = FORMAT_SAMPLES / "patch"
@@ -21,7 +24,10 @@ def test_the_state_of_the_survivors_db_loads():
     assert (state.state.lease_ids, state.stored.removed) == (frozenset(), frozenset())
 
 
-def test_a_patch_is_applied_only_to_a_copy_of_the_file_that_it_was_made_for(tmp_path):
+@pytest.mark.parametrize("tools", ["system", "uutils"])
+def test_a_patch_is_applied_only_to_a_copy_of_the_file_that_it_was_made_for(tools, tmp_path, monkeypatch):
+    if tools != "system":
+        use_toolbox(tools, tmp_path / "tools", monkeypatch)
     db, content = tmp_path / "member/snap/db", gzip.decompress((SAMPLES / "db.gz").read_bytes())
     db.parent.mkdir(parents=True)
     host, patch = MemberHost(name="m1", data_dir=str(tmp_path)), str(SAMPLES / "new.patch")

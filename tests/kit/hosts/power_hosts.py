@@ -110,7 +110,8 @@ class PowerHost(SystemdHost):
         for file, text in files.items():
             self.write(f"/root/.ssh/{file}", text)
         self.write("/etc/ssh/sshd_config", _SSHD)
-        self.run("chmod 600 /root/.ssh/*; usermod -p '*' root; /usr/sbin/sshd")
+        # Unlike bash, sh reads none of this machine's start files.
+        self.run("chmod 600 /root/.ssh/*; usermod -p '*' -s /bin/sh root; /usr/sbin/sshd")
         self._has_sshd = True
         self.flush()
 

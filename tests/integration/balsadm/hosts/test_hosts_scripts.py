@@ -1,6 +1,7 @@
 """The scripts pass shellcheck, and work with each shell and with the oldest tools that CI can install."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -14,6 +15,8 @@ from balsad.balsadm.hosts import directories, files, placement, usage
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.hosts.transport.script import Script
+from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
 from tests.kit.programs.fake_etcd import running
 
 SCRIPTS = sorted(Path(balsad.__file__).parent.rglob("*.sh"))
@@ -27,17 +30,15 @@ def require(program):
     return shutil.which(program) or pytest.skip(f"{Path(program).name} is not installed; see .ci/run")
 
 
-@pytest.fixture(params=["dash", "bash", "busybox", f"{OLD_TOOLS}/bash"], ids=["dash", "bash", "busybox", "old bash"])
+@pytest.fixture(params=["dash", "bash", *TOOLBOXES, f"{OLD_TOOLS}/bash"], ids=["dash", "bash", *TOOLBOXES, "old bash"])
 def shell(request, tmp_path, monkeypatch):
-    """Makes it `sh`. BusyBox also replaces all other tools."""
-    program, directory = require(request.param), tmp_path / "bin"
-    directory.mkdir()
-    if request.param == "busybox":
-        subprocess.run([program, "--install", "-s", directory], check=True)
-        monkeypatch.setenv("PATH", str(directory))
+    """Makes it `sh`, or replaces the other tools."""
+    directory = tmp_path / "bin"
+    if request.param in TOOLBOXES:
+        use_toolbox(request.param, directory, monkeypatch)
     else:
-        (directory / "sh").symlink_to(program)
-        (directory / "sync").symlink_to(shutil.which("true"))  # it would wait for the disks of other tests
+        directory.mkdir()
+        (directory / "sh").symlink_to(require(request.param))
         monkeypatch.setenv("PATH", str(directory), prepend=":")
 
 
@@ -76,6 +77,55 @@ def test_each_shell_inspects_a_member_and_replaces_its_files(tmp_path):
     placement.require_placeable(host)
     placement.place(host, f"{tmp_path}/archive", "1", placement.fingerprint(host))
     assert (os.listdir(data / "member"), os.listdir(data / "member.1")) == (["snap"], [])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("tools", ["system", *TOOLBOXES, "without FILE"])
+def test_only_the_named_paths_are_synced(tools, tmp_path, monkeypatch):
+    strace = require("strace")
+    if tools in TOOLBOXES:
+        use_toolbox(tools, tmp_path / "bin", monkeypatch)
+    elif tools != "system":  # as before coreutils 8.24
+        (tmp_path / "sync").write_text('#!/bin/sh\n[ "$1" = --help ] && echo "Usage: sync [OPTION]"\n')
+        (tmp_path / "sync").chmod(0o755)
+        monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    (tmp_path / "a b/new/snap").mkdir(parents=True)
+    (tmp_path / "a b/new/snap/db").write_text("kept")
+    script = directories.PERSIST.call("rename_durably", tmp_path / "a b/new", tmp_path / "a b/member")
+    traced = [strace, "-fqy", "-e", "trace=sync,syncfs,fsync,fdatasync", "-e", "signal=none", "-o", tmp_path / "calls"]
+
+    subprocess.run([*traced, "sh", "-c", script], check=True)
+
+    synced = re.findall(r"(?m)^\d+ +\w+\((?:\d+<(.*)>)?\)", (tmp_path / "calls").read_text())
+    expected = ["/new", "/new/snap", "/new/snap/db", "", "", "/member"]
+    assert sorted(synced) == sorted(f"{tmp_path}/a b{path}" for path in expected)
+    assert (tmp_path / "a b/member/snap/db").read_text() == "kept"
+
+
+def test_a_disk_error_during_a_sync_fails_the_script(tmp_path, monkeypatch):
+    (tmp_path / "sync").write_text("#!/bin/sh\necho 'sync: FILE: Input/output error' >&2; exit 1\n")
+    (tmp_path / "sync").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+
+    with pytest.raises(HostFailed, match="Input/output error"):
+        files.write_file(HERE, f"{tmp_path}/conf", "text", "1")
+    assert not (tmp_path / "conf").exists()
+
+
+@pytest.mark.parametrize("tools", ["system", "uutils"])
+def test_a_file_that_a_further_group_may_read_is_not_called_denied(tools, tmp_path, monkeypatch):
+    if os.geteuid() != 0:
+        pytest.skip("only root can test the access of another user")
+    if tools != "system":
+        use_toolbox(tools, tmp_path / "bin", monkeypatch)
+    (key := tmp_path / "key").touch()
+    shutil.chown(key, group="daemon")
+    key.chmod(0o640)
+    script = Script(next(path for path in SCRIPTS if path.name == "start.sh").read_text())
+
+    for groups, is_denied in (("daemon", False), ("", True)):
+        denied = HERE.run(script.call("denied_paths", key, user="nobody", group="", groups=groups))
+        assert (f"owner {key}" in denied.splitlines()) == is_denied
 
 
 def test_data_that_a_pods_user_cannot_read_is_not_taken_for_missing(tmp_path):

@@ -3,7 +3,6 @@
 import gzip
 import os
 import shutil
-import subprocess
 import tarfile
 import zipfile
 from contextlib import closing
@@ -20,6 +19,7 @@ from balsad.balsadm.hosts.stored_copies import SkipReason, StoredFile, fetched, 
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.storage import Backend, schema
+from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
 from tests.kit.processes import sandbox
 from tests.kit.waiting import wait_until
 
@@ -57,7 +57,7 @@ def by_name(site, items, field):
     return {item.path.removeprefix(f"{site}/"): getattr(item, field) for item in items if str(site) in item.path}
 
 
-@pytest.mark.parametrize("tools", ["system", "busybox"])
+@pytest.mark.parametrize("tools", ["system", *TOOLBOXES])
 def test_copies_are_recognized_by_their_content(site, tools, tmp_path, monkeypatch):
     db = tmp_path / "db"
     shutil.copy(db, site / "monday")
@@ -71,11 +71,8 @@ def test_copies_are_recognized_by_their_content(site, tools, tmp_path, monkeypat
     (site / "home/x\njob 1 1 ").mkdir()
     shutil.copytree(site / "live/member", site / "home/x\njob 1 1 /member")
     shutil.copytree(site / "live", site / "live.bak")
-    if tools == "busybox":
-        program = shutil.which("busybox") or pytest.skip("busybox is not installed; see .ci/run")
-        (tmp_path / "bin").mkdir()
-        subprocess.run([program, "--install", "-s", tmp_path / "bin"], check=True)
-        monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    if tools != "system":
+        use_toolbox(tools, tmp_path / "bin", monkeypatch)
 
     listing = search(site)
 

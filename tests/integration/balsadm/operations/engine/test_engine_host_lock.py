@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
-import subprocess
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -18,20 +16,16 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import host_lock
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
+from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
 
 OTHER = Owner("20261218-151200", 2)
 
 
-@pytest.fixture(params=["", "busybox"])
+@pytest.fixture(params=["", *TOOLBOXES])
 def lock(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HostLock]:
-    """The lock of a repair whose host has the tools of this machine, or BusyBox alone."""
+    """The lock of a repair whose host has the tools of this machine, or others."""
     if request.param:
-        busybox = shutil.which("busybox")
-        if busybox is None:
-            pytest.skip("busybox is not installed (package busybox-static)")
-        (tmp_path / "tools").mkdir()
-        subprocess.run([busybox, "--install", "-s", tmp_path / "tools"], check=True)
-        monkeypatch.setenv("PATH", str(tmp_path / "tools"))
+        use_toolbox(request.param, tmp_path / "tools", monkeypatch)
     monkeypatch.setenv("USER", "alice")
     monkeypatch.delenv("SUDO_USER", raising=False)
     yield HostLock(MemberHost(name="m1", data_dir=f"{tmp_path}/it's data"), Owner("20261218-151200", 1))

@@ -17,6 +17,7 @@ from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.operations.recover.new_data import packed
 from balsad.balsadm.output.progress import ProgressMeter, showing_stages
 from balsad.balsadm.texts import Texts
+from tests.kit.hosts.toolboxes import use_toolbox
 
 STAMP = "20260101-000000"
 PAGES = Random(1).randbytes(3 << 20)
@@ -61,7 +62,10 @@ def require_nothing_staged(host: MemberHost, db: str) -> None:
 
 
 @pytest.mark.parametrize("has_cksum", [True, False])
-def test_each_host_gets_the_pages_and_its_whole_log(has_cksum: bool, hosts, db: str, monkeypatch) -> None:
+@pytest.mark.parametrize("tools", ["system", "uutils"])
+def test_each_host_gets_the_pages_and_its_whole_log(has_cksum: bool, tools, hosts, db, tmp_path, monkeypatch) -> None:
+    if tools != "system":
+        use_toolbox(tools, tmp_path / "tools", monkeypatch)
     if not has_cksum:
         monkeypatch.setattr(shutil, "which", lambda _: None)
 
