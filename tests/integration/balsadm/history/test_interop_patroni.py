@@ -1,8 +1,11 @@
 """Real Patroni fails over, and etcd then goes back to before that, while the old primary lags."""
 
+import shutil
+
 import pytest
 
 from tests.kit.balsadm.balsadm_kit import balsadm
+from tests.kit.balsadm.forks import save_snapshot
 from tests.kit.clients.patroni import PREFIX, ROOT_LOGIN, TTL_S, enable_passwords, patroni
 from tests.kit.hosts.recover_hosts import operated
 
@@ -38,3 +41,28 @@ def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, mon
                 load.wait_for_rows(ROWS_OF_A_TTL)
                 load.assert_intact()
                 assert load.writers == [old.name, new.name], service.logs()
+
+
+def test_a_total_loss_with_a_snapshot_from_before_a_failover_loses_no_row(tmp_path, monkeypatch):
+    with (
+        operated(tmp_path, "3.5", monkeypatch) as cluster,
+        patroni([host.client_url for host in cluster.hosts], None) as service,
+        service.load() as load,
+    ):
+        old = service.primary()
+        save_snapshot(cluster[0].client_url, tmp_path / "snapshot.db")
+        new = service.fail_over()
+        service.stop_replication()
+        load.wait_for_rows()
+        for host in cluster.hosts:
+            host.kill()
+            shutil.rmtree(host.data_dir / "member")
+        # Without a leader key, Patroni elects among the nodes that respond. A primary restarts when it is demoted.
+        service.until(lambda: new.query("select pg_is_in_recovery()") == [(True,)], "the primary is demoted")
+
+        done = balsadm("restore", tmp_path / "snapshot.db", "--yes", "-w", "json")
+
+        assert (done.code, done.json["result"]["leased"] >= 1) == (0, True), done.out + done.error
+        load.wait_for_rows(ROWS_OF_A_TTL)
+        load.assert_intact()
+        assert load.writers == [old.name, new.name], service.logs()
