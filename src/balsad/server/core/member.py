@@ -186,7 +186,7 @@ class Member:
         log.info("kvstore restored", extra={"current-rev": self.store.current_revision})
         self.alarms = Alarms(backend, enforces_all=config.level.enforces_all_alarms)
         self.auth = open_auth(config, backend)
-        self.late_watchers = UnsyncedWatchers(self.store, self.timers, self._flush)
+        self.late_watchers = UnsyncedWatchers(self.store, self.timers, self._flush, self.env.clock.monotonic)
         self.storage_version = StorageVersion(config.level, backend, booted.cluster)
         return Parts(
             config=config,

@@ -1,21 +1,32 @@
-"""Catch-up for unsynced watchers, which receive past events in bounded batches.
+"""Catch-up for unsynced watchers, which receive past events in bounded passes.
 
-A watch on one key asks the index for the key's revisions. Watches on ranges
-share one pass over the `key` bucket, from the lowest revision that any of them
-still needs. Watches that are much further behind than the others wait for a later pass. A pass ends before a
-large revision, which it leaves to `large_revision`. Equal watchers at the same revision share one batch.
+Watchers with the same range and options, an audience, share the events that a pass reads. Their rows come from:
+
+| The audience watches | Source |
+|---|---|
+| One key, or a range with few keys and few missed changes | The index, which names the rows |
+| Any other range | One scan of the `key` bucket, which all these audiences share |
+
+Passes begin alternately at the watcher that is furthest behind and at those nearest to the head. The first kind
+collects the others on its way, so that a row is read about once. With the second, no watcher waits for those far
+behind. A pass ends before a large revision, which it leaves to `large_revision`.
+
+The cost of work is counted in events: one is the time to read a row and encode its event.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.mvcc.event import Event, WatchBatch, delete_event, put_event
 from balsad.server.mvcc.key_value import key_of
 from balsad.server.mvcc.large_revision import BYTES_PER_EVENT
-from balsad.server.mvcc.revision import is_tombstone, meta_key, unpack_revision
+from balsad.server.mvcc.revision import KeyMeta, is_tombstone, meta_key, unpack_revision
 from balsad.server.mvcc.rows import RowReader
-from balsad.server.mvcc.watcher_group import UNSYNCED, Watcher, WatcherGroup
+from balsad.server.mvcc.sorted_keys import OPEN_END
+from balsad.server.mvcc.watcher_group import UNSYNCED, Watcher
 
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
@@ -25,208 +36,257 @@ if TYPE_CHECKING:
 REVISIONS_PER_BATCH: Final = 1000
 # A batch ends with the revision that exceeds this. etcd has no such limit.
 BYTES_PER_BATCH: Final = 1 << 20
-# Rows in one pass: more would delay other requests.
-ROWS_PER_PASS: Final = 4096
-ROWS_AT_ONCE: Final = 128
+# Limits of a pass, for each source. More would delay other requests.
+ROWS_PER_PASS: Final = 16384
 BYTES_PER_PASS: Final = 16 << 20
 EVENTS_PER_PASS: Final = 4096
-"""Limit of events per pass for all watchers together: events dominate the cost of a row."""
+"""The cost of reading in one pass, and again that of sending."""
+ROWS_AT_ONCE: Final = 256
 _ROWS_AT_ONCE_MIN: Final = 8
-_WATCHERS_PER_EVENT: Final = 8
-"""Number of watchers that get an event in the time of reading and encoding it."""
-SHARED_PER_EVENT: Final = 32
-"""Number of small encoded events that are sent to a further watcher in the time of encoding one."""
-_SMALL_EVENT_BYTES: Final = 128
+INDEXED_KEYS_MAX: Final = 2000
+INDEXED_CHANGES_MAX: Final = 64
+"""A row takes several times longer to look up than to scan."""
+
+# Work that takes about as long as one event.
+_KEYS_PER_EVENT: Final = 32
+_AUDIENCES_PER_EVENT: Final = 8
+_JOINED_PER_EVENT: Final = 8
+# Costs, in events.
+_LOOKUP_COST: Final = 2
+_SEND_COST: Final = 3
+_AUDIENCE_COST: Final = 8
+
+_Rows = list[tuple[bytes, bytes]]
 
 
-class _Missed:
-    """The missed events of one watcher, and of those that are equal to it."""
+class _Audience:
+    """Watchers with the same range and options, and the events that they have missed from revision `start` on."""
 
-    __slots__ = (
-        "events",
-        "last",
-        "next_revision",
-        "revisions",
-        "size",
-        "size_max",
-        "store",
-        "wants_previous",
-        "watchers",
-    )
+    __slots__ = ("events", "first", "next_revision", "revision_count", "size", "size_max", "start", "watchers")
 
-    def __init__(self, watcher: Watcher, store: Store) -> None:
-        self.store = store
-        self.watchers = [watcher]
-        self.wants_previous = watcher.wants_previous
-        # Events beyond the space in the stream would be read in vain.
-        self.size_max = max(1, min(BYTES_PER_BATCH, watcher.stream.room()))
+    def __init__(self, watchers: list[Watcher]) -> None:
+        self.watchers = watchers
+        self.first = watchers[0]
+        self.start = min([watcher.min_revision for watcher in watchers])
+        # Events beyond the space in the streams would be read in vain.
+        self.size_max = max(1, min(BYTES_PER_BATCH, max([watcher.stream.room() for watcher in watchers])))
         self.events: list[Event] = []
-        self.last = 0
-        self.revisions = 0
+        self.revision_count = 0
         self.size = 0
         # Where the rest begins once the batch is full.
         self.next_revision = 0
 
-    def add(self, event: Event) -> int:
-        """Add an event unless the batch is full; returns the bytes added."""
-        if self.next_revision:
-            return 0
-        if event.mod_revision > self.last:
-            if self.revisions >= REVISIONS_PER_BATCH or self.size >= self.size_max:
+    def add(self, event: Event, size: int) -> bool:
+        """Add an event of `size` bytes; False if the batch is full."""
+        events = self.events
+        if not events or events[-1].mod_revision < event.mod_revision:
+            if self.revision_count >= REVISIONS_PER_BATCH or self.size >= self.size_max:
                 self.next_revision = event.mod_revision
-                return 0
-            self.revisions += 1
-            self.last = event.mod_revision
-        self.events.append(event)
-        size = len(event.encoded_with_prev(self.store) if self.wants_previous else event.kv)
+                return False
+            self.revision_count += 1
+        events.append(event)
         self.size += size
-        return size
+        return True
+
+
+class _KeyMap:
+    """The audiences of each key. Unlike a tree, it is quick to build and takes one bisection for each row.
+
+    ranges     a = [b, f)   x = [d, k)
+    bounds          b      d        f      k
+    segments   []     [a]    [a, x]    [x]    []
+    """
+
+    __slots__ = ("audiences", "bounds", "segments")
+
+    def __init__(self, audiences: list[_Audience]) -> None:
+        """Take the first audiences, as many as can be mapped in one pass: ranges may overlap in any number."""
+        ends = [audience.first.end or audience.first.key + b"\0" for audience in audiences]
+        self.bounds = sorted({*[audience.first.key for audience in audiences], *ends})
+        self.segments: list[list[_Audience]] = [[] for _ in range(len(self.bounds) + 1)]
+        self.audiences: list[_Audience] = []
+        entries = 0
+        for audience, end in zip(audiences, ends, strict=True):
+            first = bisect_right(self.bounds, audience.first.key)
+            stop = len(self.segments) if end == OPEN_END else bisect_right(self.bounds, end)
+            for at in range(first, stop):
+                self.segments[at].append(audience)
+            self.audiences.append(audience)
+            entries += stop - first
+            if entries >= EVENTS_PER_PASS * _KEYS_PER_EVENT:
+                break
+
+
+class _Reading:
+    """Reads rows for audiences and sends their events, until the limits of a pass are reached."""
+
+    __slots__ = ("_hub", "_large_revision", "_rows", "_send_cost", "_size", "_store", "read_cost")
+
+    def __init__(self, hub: WatchHub, store: Store) -> None:
+        self._hub = hub
+        self._store = store
+        self._rows = self._size = self._send_cost = self.read_cost = 0
+        self._large_revision = 0
+
+    @property
+    def is_spent(self) -> bool:
+        return self._has_read_enough() or self._send_cost >= EVENTS_PER_PASS
+
+    def _has_read_enough(self) -> bool:
+        return self._rows >= ROWS_PER_PASS or self._size >= BYTES_PER_PASS or self.read_cost >= EVENTS_PER_PASS
+
+    def serve(self, key_map: _KeyMap, source: Iterator[_Rows], stop: int) -> None:
+        """Send the audiences their events from `source`, which has their rows before revision `stop`, in order."""
+        self._large_revision = 0
+        stop = self._read(key_map, source) or stop
+        for audience in key_map.audiences:
+            self._send(audience, min(stop, audience.next_revision or stop))
+
+    def _read(self, key_map: _KeyMap, source: Iterator[_Rows]) -> int:
+        """Add the events to the audiences. Returns the first revision that was not read whole; 0 if all were."""
+        bounds, segments = key_map.bounds, key_map.segments
+        revision_cost_max = self._hub.events_at_once
+        revision = revision_cost = 0
+        open_count = len(key_map.audiences)
+        for rows in source:
+            for row_key, kv in rows:
+                main: int = unpack_revision(row_key)[0]
+                if main != revision:
+                    if revision and (not open_count or self._has_read_enough()):
+                        return main
+                    revision, revision_cost = main, 0
+                elif revision_cost >= revision_cost_max:
+                    self._large_revision = main
+                    return main
+                self._rows += 1
+                self._size += len(kv)
+                revision_cost += 1
+                key = key_of(kv)
+                audiences = segments[bisect_right(bounds, key)]
+                if audiences:
+                    size_before = self._size
+                    open_count -= self._add_event(audiences, key, kv, main, is_tombstone(row_key))
+                    cost = len(audiences) // _AUDIENCES_PER_EVENT
+                    self.read_cost += 1 + cost
+                    revision_cost += cost + (len(kv) + self._size - size_before) // BYTES_PER_EVENT
+        return 0
+
+    def _add_event(self, audiences: list[_Audience], key: bytes, kv: bytes, revision: int, is_delete: bool) -> int:
+        """Add the event of one row to the audiences, which share it. Returns how many have turned out to be full."""
+        event = delete_event(key, kv, revision) if is_delete else put_event(key, kv, revision)
+        full_count = size_with_previous = 0
+        for audience in audiences:
+            first = audience.first
+            if revision < audience.start or audience.next_revision or (first.no_delete if is_delete else first.no_put):
+                continue
+            if first.wants_previous and not size_with_previous:
+                size_with_previous = len(event.encoded_with_prev(self._store))
+                self._size += size_with_previous - len(kv)
+                self.read_cost += _LOOKUP_COST
+            if not audience.add(event, size_with_previous if first.wants_previous else len(event.kv)):
+                full_count += 1
+        return full_count
+
+    def _send(self, audience: _Audience, stop: int) -> None:
+        """Send each watcher its events before revision `stop`. Those that lack the same events share one batch."""
+        hub = self._hub
+        revisions = [event.mod_revision for event in audience.events]
+        end = bisect_left(revisions, stop)
+        batches: dict[int, WatchBatch] = {}
+        for watcher in audience.watchers:
+            if watcher.state == UNSYNCED and watcher.min_revision < stop and not watcher.stream.is_blocked:
+                start = bisect_left(revisions, watcher.min_revision)
+                if start < end and self._send_cost >= EVENTS_PER_PASS:
+                    continue
+                batch = batches.get(start)
+                if batch is None:
+                    batch = batches[start] = WatchBatch(self._store.current_revision, audience.events[start:end])
+                    self._send_cost += (end - start) // _JOINED_PER_EVENT
+                if start < end:
+                    self._send_cost += _SEND_COST + audience.size // BYTES_PER_EVENT
+                hub.caught_up(watcher, batch, audience.size, stop)
+            if self._large_revision and watcher.min_revision == self._large_revision and watcher.state == UNSYNCED:
+                hub.wait_for_large(watcher)
 
 
 class CatchUp:
     def __init__(self, store: Store) -> None:
         self._store = store
-        self._round = 0
-        self.is_cut_short = False
-        """Whether the last pass ended early because of many watchers or large values; the next should come soon."""
+        self._begins_near_head = True
 
     def run(self, hub: WatchHub, watchers: list[Watcher]) -> None:
         """Do one pass for these watchers. None of them is compacted, synced or in a blocked stream."""
-        ranges: list[Watcher] = []
-        size = sent = 0
-        has_full_batch = self.is_cut_short = False
-        for watcher in watchers:
-            if watcher.end != b"":
-                ranges.append(watcher)
-            elif sent >= EVENTS_PER_PASS:
-                self.is_cut_short = True
-            elif size < BYTES_PER_PASS and not watcher.stream.is_blocked:
-                missed = self._key(hub, watcher)
-                size += missed.size
-                sent += len(missed.events)
-                has_full_batch = has_full_batch or missed.size >= missed.size_max
-        if has_full_batch and size < BYTES_PER_PASS:
-            self.is_cut_short = True
-        if ranges:
-            self._ranges(hub, ranges)
-
-    def _key(self, hub: WatchHub, watcher: Watcher) -> _Missed:
-        """Send a watcher of a single key its missed events; returns them."""
-        store = self._store
-        missed = _Missed(watcher, store)
-        metas = store.index.changes(watcher.key, watcher.min_revision, REVISIONS_PER_BATCH + 1)
-        while metas and metas[-1][0] > store.current_revision:
-            metas.pop()  # it belongs to an unfinished write
-        for meta in metas:
-            if watcher.no_put if meta[3] else watcher.no_delete:
-                continue
-            kv = store.load(meta_key(meta))
-            if meta[3]:
-                missed.add(put_event(watcher.key, kv, meta[0]))
-            else:
-                missed.add(delete_event(watcher.key, kv, meta[0]))
-            if missed.next_revision:
+        self._begins_near_head = not self._begins_near_head
+        reading = _Reading(hub, self._store)
+        for group in _group_equal([watcher for watcher in watchers if not watcher.needs_scan]):
+            if reading.is_spent:
                 break
-        next_revision = missed.next_revision
-        if not next_revision:
-            next_revision = metas[-1][0] + 1 if len(metas) > REVISIONS_PER_BATCH else store.current_revision + 1
-        hub.caught_up(watcher, WatchBatch(store.current_revision, missed.events), missed.size, next_revision)
-        return missed
+            self._look_up(reading, _Audience(self._choose(group)))
+        scanning = [watcher for watcher in watchers if watcher.needs_scan and watcher.state == UNSYNCED]
+        if scanning:
+            self._scan(_Reading(hub, self._store), self._choose(scanning))
 
-    def _ranges(self, hub: WatchHub, watchers: list[Watcher]) -> None:
-        store = self._store
-        current = store.current_revision
-        # The watchers choose the start round-robin, so that one far behind does not delay all others.
-        self._round += 1
-        window_start = watchers[self._round % len(watchers)].min_revision - REVISIONS_PER_BATCH
-        start = min(watcher.min_revision for watcher in watchers if watcher.min_revision >= window_start)
-        joined = WatcherGroup()
-        joining = [watcher for watcher in watchers if watcher.min_revision >= start]
-        missed = _group_equal(joining, store)
-        for watcher in missed:
-            joined.add(watcher)
-        rows_at_once = min(ROWS_AT_ONCE, max(_ROWS_AT_ONCE_MIN, EVENTS_PER_PASS // (4 * len(joining))))
-        # A negative start means the beginning of the bucket.
-        reader = RowReader(store.backend, max(start, 0), current, min(rows_at_once, _ROWS_AT_ONCE_MIN))
-        rows_read = size = sent = revision = revision_cost = large_revision = 0
-        while not reader.done and rows_read < ROWS_PER_PASS and size < BYTES_PER_PASS:
-            if sent >= EVENTS_PER_PASS:
-                self.is_cut_short = True
-                break
-            for row_key, kv in reader.whole_rows(hub.events_at_once):
-                main: int = unpack_revision(row_key)[0]
-                if main != revision:
-                    revision, revision_cost = main, 0
-                elif revision_cost >= hub.events_at_once:
-                    large_revision = main
-                    break
-                key = key_of(kv)
-                interested = joined.watching(key)
-                event_size = _add_missed_event(interested, missed, row_key, key, kv) if interested else 0
-                rows_read += 1
-                size += max(len(kv), event_size)
-                deliveries = len(interested)
-                if len(joining) > len(missed):
-                    deliveries += _sharing_cost(interested, missed, event_size)
-                sent += deliveries
-                revision_cost += 1 + deliveries // _WATCHERS_PER_EVENT + event_size // BYTES_PER_EVENT
-            if large_revision or _are_full(missed):
-                break
-            # About one batch in each read.
-            fitting = BYTES_PER_BATCH * rows_read // size if size else rows_at_once
-            reader.set_limit(min(rows_at_once, max(_ROWS_AT_ONCE_MIN, fitting)))
-        read_to = large_revision - 1 if large_revision else reader.read_to
-        for piece in missed.values():
-            if piece.size >= piece.size_max and size < BYTES_PER_PASS:
-                self.is_cut_short = True
-            while piece.events and piece.events[-1].mod_revision > read_to:
-                piece.events.pop()
-            batch = WatchBatch(current, piece.events)
-            for watcher in piece.watchers:
-                if watcher.state == UNSYNCED and watcher.min_revision <= read_to and not watcher.stream.is_blocked:
-                    hub.caught_up(watcher, batch, piece.size, piece.next_revision or read_to + 1)
-                if large_revision and watcher.min_revision == large_revision and watcher.state == UNSYNCED:
-                    hub.wait_for_large(watcher)
+    def _choose(self, watchers: list[Watcher]) -> list[Watcher]:
+        """The watchers that this pass serves, of those that could share rows."""
+        if not self._begins_near_head or len(watchers) == 1:
+            return watchers
+        start = max([watcher.min_revision for watcher in watchers]) - REVISIONS_PER_BATCH
+        return [watcher for watcher in watchers if watcher.min_revision >= start]
 
-
-def _group_equal(watchers: list[Watcher], store: Store) -> dict[Watcher, _Missed]:
-    """An empty batch for each group of equal watchers, by the first of them."""
-    groups: dict[tuple[bytes, bytes, int, int], _Missed] = {}
-    for watcher in watchers:
-        name = (watcher.key, watcher.end, watcher.min_revision, watcher.options)
-        group = groups.get(name)
-        if group is None:
-            groups[name] = _Missed(watcher, store)
+    def _look_up(self, reading: _Reading, audience: _Audience) -> None:
+        """Serve an audience from the index, or mark its watchers for the scan."""
+        index, first = self._store.index, audience.first
+        stop = self._store.current_revision + 1
+        reading.read_cost += _AUDIENCE_COST
+        metas: list[KeyMeta] | None = None
+        if not first.end:
+            metas = index.changes(first.key, audience.start, REVISIONS_PER_BATCH)
+            if len(metas) >= REVISIONS_PER_BATCH:
+                stop = min(stop, metas[-1][0] + 1)
+        elif (key_count := index.count_ever(first.key, first.end)) <= INDEXED_KEYS_MAX:
+            reading.read_cost += key_count // _KEYS_PER_EVENT
+            metas = index.range_changes(first.key, first.end, audience.start, INDEXED_CHANGES_MAX)
+        if metas is None:
+            for watcher in audience.watchers:
+                watcher.needs_scan = True
         else:
-            group.watchers.append(watcher)
-    return {group.watchers[0]: group for group in groups.values()}
+            # Later changes belong to an unfinished write.
+            rows = _indexed_rows(self._store, [meta for meta in metas if meta[0] < stop], reading)
+            reading.serve(_KeyMap([audience]), rows, stop)
+
+    def _scan(self, reading: _Reading, watchers: list[Watcher]) -> None:
+        start = min([watcher.min_revision for watcher in watchers])
+        within_reach = [watcher for watcher in watchers if watcher.min_revision <= start + ROWS_PER_PASS]
+        within_reach.sort(key=_min_revision)
+        key_map = _KeyMap([_Audience(group) for group in _group_equal(within_reach)])
+        reading.serve(key_map, _scanned_rows(self._store, start), self._store.current_revision + 1)
 
 
-def _sharing_cost(watchers: list[Watcher], missed: dict[Watcher, _Missed], event_size: int) -> int:
-    """The cost, in events, of also sending an event to all that share the batches of these watchers."""
-    others = 0
+def _min_revision(watcher: Watcher) -> int:
+    return watcher.min_revision
+
+
+def _group_equal(watchers: list[Watcher]) -> list[list[Watcher]]:
+    """The watchers by range and options, in the order of each group's first."""
+    groups: dict[tuple[bytes, bytes, int], list[Watcher]] = {}
     for watcher in watchers:
-        others += len(missed[watcher].watchers) - 1
-    return min(others, others * (1 + event_size // _SMALL_EVENT_BYTES) // SHARED_PER_EVENT)
+        groups.setdefault((watcher.key, watcher.end, watcher.options), []).append(watcher)
+    return list(groups.values())
 
 
-def _are_full(missed: dict[Watcher, _Missed]) -> bool:
-    """Whether no batch takes further events."""
-    return all(piece.next_revision for piece in missed.values())
+def _indexed_rows(store: Store, metas: list[KeyMeta], reading: _Reading) -> Iterator[_Rows]:
+    for meta in metas:
+        reading.read_cost += _LOOKUP_COST
+        row_key = meta_key(meta)
+        yield [(row_key, store.load(row_key))]
 
 
-def _add_missed_event(
-    watchers: list[Watcher], missed: dict[Watcher, _Missed], row_key: bytes, key: bytes, kv: bytes
-) -> int:
-    """Add the event of one bucket row to these watchers' missed events; they share it. Returns its size."""
-    size = 0
-    main: int = unpack_revision(row_key)[0]
-    is_delete = is_tombstone(row_key)
-    event: Event | None = None
-    for watcher in watchers:
-        if main < watcher.min_revision or (watcher.no_delete if is_delete else watcher.no_put):
-            continue
-        if event is None:
-            event = delete_event(key, kv, main) if is_delete else put_event(key, kv, main)
-        size = max(size, missed[watcher].add(event))
-    return size
+def _scanned_rows(store: Store, start: int) -> Iterator[_Rows]:
+    """All rows from a revision on, at most about one batch in each read."""
+    # A negative start means the beginning of the bucket.
+    reader = RowReader(store.backend, max(start, 0), store.current_revision, min(ROWS_AT_ONCE, _ROWS_AT_ONCE_MIN))
+    while not reader.done:
+        rows = reader.rows()
+        yield rows
+        fitting = BYTES_PER_BATCH * len(rows) // (1 + sum([len(kv) for _, kv in rows]))
+        reader.set_limit(min(ROWS_AT_ONCE, max(_ROWS_AT_ONCE_MIN, fitting)))

@@ -220,6 +220,19 @@ class KeyIndex:
                 revisions.append(meta)
         return revisions
 
+    def range_changes(self, key: bytes, end: bytes, since: int, limit: int) -> list[KeyMeta] | None:
+        """Puts and tombstones in a range at or after a revision, oldest first; None if there are more than `limit`."""
+        changes: list[KeyMeta] = []
+        live = self.live
+        for candidate in self._ever(key, end):
+            meta = live.get(candidate)
+            if meta is None or meta[0] >= since:
+                changes += self.changes(candidate, since, limit + 1)
+                if len(changes) > limit:
+                    return None
+        changes.sort()
+        return changes
+
     def any_undeleted_at(self, revision: int) -> bool:
         """Whether there was any key at `revision`, other than those that it has deleted and created again."""
         for key, meta in self.live.items():

@@ -18,7 +18,7 @@ class RowReader:
     revisions would collect all uncommitted changes again and again.
     """
 
-    __slots__ = ("_backend", "_limit", "_next", "_stop", "_window", "done", "read_to")
+    __slots__ = ("_backend", "_limit", "_next", "_stop", "_window", "done")
 
     def __init__(self, backend: StoreBackend, start: int, stop: int, limit: int) -> None:
         self._backend = backend
@@ -27,8 +27,6 @@ class RowReader:
         self._window = limit
         self._next = revision_key(start, 0)
         self.done = start > stop
-        # The newest main revision of which all rows were returned.
-        self.read_to = start - 1
 
     def set_limit(self, limit: int) -> None:
         """Change the number of rows in each later read."""
@@ -41,27 +39,10 @@ class RowReader:
         last = min(first + self._window - 1, self._stop)
         rows = self._backend.scan(KEY_BUCKET, self._next, revision_key(last + 1, 0), self._limit)
         if len(rows) == self._limit:
-            last_key = rows[-1][0]
-            self._next = last_key + b"\0"
-            self.read_to = unpack_revision(last_key)[0] - 1
+            self._next = rows[-1][0] + b"\0"
             return rows
         self._next = revision_key(last + 1, 0)
-        self.read_to = last
         self.done = last == self._stop
         # Few rows: these revisions are compacted. Take larger steps.
         self._window = min(self._window * 2, _WINDOW_MAX) if 2 * len(rows) < self._limit else self._limit
-        return rows
-
-    def whole_rows(self, extra_max: int) -> list[tuple[bytes, bytes]]:
-        """Like `rows`, with the rest of the last main revision.
-
-        Rows beyond `extra_max` more are skipped, so the caller must not use a revision with more rows than that.
-        """
-        rows = self.rows()
-        if rows and self._next == rows[-1][0] + b"\0":
-            last: int = unpack_revision(rows[-1][0])[0]
-            rows.extend(self._backend.scan(KEY_BUCKET, self._next, revision_key(last + 1, 0), extra_max))
-            self._next = revision_key(last + 1, 0)
-            self.read_to = last
-            self.done = last == self._stop
         return rows

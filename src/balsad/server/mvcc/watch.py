@@ -27,7 +27,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.mvcc.catch_up import SHARED_PER_EVENT, CatchUp
+from balsad.server.mvcc.catch_up import CatchUp
 from balsad.server.mvcc.event import Event, WatchBatch
 from balsad.server.mvcc.large_revision import BYTES_PER_EVENT, LargeRevision
 from balsad.server.mvcc.sorted_keys import SortedKeys
@@ -38,11 +38,13 @@ from balsad.server.mvcc.watcher_group import GONE, SYNCED, UNSYNCED, VICTIM, WAI
 if TYPE_CHECKING:
     from balsad.server.mvcc.store import Store
 
-WATCHERS_PER_PASS: Final = 512
+WATCHERS_PER_PASS: Final = 2048
 EVENTS_AT_ONCE: Final = 1000
 """A revision is large if it takes more work than encoding this many events. A slice does half as much."""
 _EVENTS_PER_SEND: Final = 128
 """A watcher gets this many encoded events in about the time that any write takes to send it a message."""
+_SHARED_PER_EVENT: Final = 32
+"""Number of small encoded events that are sent to a further watcher in the time of encoding one."""
 _LARGE_IN_PROGRESS_MAX: Final = 4
 
 HELD_BYTES_MAX: Final = 32 << 20
@@ -69,8 +71,6 @@ class WatchHub:
         self.events_at_once = EVENTS_AT_ONCE
         self._large: dict[int, LargeRevision] = {}
         self._large_steps = 0
-        # Whether the watchers of a large revision still lack the writes that did not wait for it.
-        self._has_backlog = False
         # Kept while watchers are behind: those whose stream was full reuse what it has encoded.
         self._last_large: LargeRevision | None = None
 
@@ -91,7 +91,7 @@ class WatchHub:
 
     @property
     def wants_large_step(self) -> bool:
-        return bool(self._large) or self._has_backlog
+        return bool(self._large)
 
     @property
     def wants_retry(self) -> bool:
@@ -149,7 +149,7 @@ class WatchHub:
                 in_range.append(event)
                 cost += 1
                 if len(in_range) > _EVENTS_PER_SEND:
-                    cost += len(together) // SHARED_PER_EVENT
+                    cost += len(together) // _SHARED_PER_EVENT
             if cost > self.events_at_once:
                 return None
         batches: list[tuple[Watcher, WatchBatch]] = []
@@ -196,13 +196,6 @@ class WatchHub:
         job.add(watcher)
 
     def large_step(self) -> None:
-        """Do one slice of the work that writes have deferred: a large revision, or the backlog after it."""
-        if self._large:
-            self._step_large_revision()
-        elif self._has_backlog:
-            self.sync_step()
-
-    def _step_large_revision(self) -> None:
         """Do one slice of a large revision. The oldest few alternate, so that a huge one does not delay all others."""
         jobs = list(self._large.values())[:_LARGE_IN_PROGRESS_MAX]
         if jobs:
@@ -244,19 +237,11 @@ class WatchHub:
             self._make_synced(watcher)
         else:
             self._make_unsynced(watcher)
-            self._catch_up.is_cut_short = self._has_backlog = True
         return is_taken
-
-    @property
-    def wants_sync_soon(self) -> bool:
-        """Whether the last sync_step ended early, so that the next should come soon."""
-        return self._catch_up.is_cut_short
 
     def sync_step(self) -> bool:
         """Send unsynced watchers a bounded batch; returns whether there is more to do at once."""
         chosen = self._choose()
-        lagging = self.retention.lagging
-        self._has_backlog = self._has_backlog and any(watcher in lagging for watcher in chosen)
         if chosen:
             store = self._store
             ready: list[Watcher] = []
@@ -272,7 +257,7 @@ class WatchHub:
                 else:
                     ready.append(watcher)
             self._catch_up.run(self, ready)
-        self._step_large_revision()
+        self.large_step()
         if not self.slow_count:
             self._last_large = None
         return self.wants_sync
@@ -385,8 +370,15 @@ class WatchHub:
                 self._hold(watcher, batch)
                 return False
             self.event_count += len(events)
+        if watcher.state != UNSYNCED:
+            return False  # The budget has closed its connection.
         if min_revision > current:
             self._make_synced(watcher)
+        else:
+            # To the end of the queue, behind those that the pass has not served.
+            self._leave_unsynced(watcher)
+            self._behind.pop(watcher.stream, None)
+            self._make_unsynced(watcher)
         return True
 
     def _send_batch(self, watcher: Watcher, batch: WatchBatch, revision: int) -> None:
@@ -445,6 +437,7 @@ class WatchHub:
         if watcher in watcher.stream.unsynced:
             self._leave_unsynced(watcher)
         watcher.state = SYNCED
+        watcher.needs_scan = False
         self.synced.add(watcher)
         self.retention.lagging.pop(watcher, None)
 

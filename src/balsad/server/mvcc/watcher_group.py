@@ -25,6 +25,7 @@ class Watcher:
         "id",
         "key",
         "min_revision",
+        "needs_scan",
         "no_delete",
         "no_put",
         "start_revision",
@@ -54,6 +55,8 @@ class Watcher:
         self.no_delete = no_delete
         self.wants_previous = wants_previous
         self.state = UNSYNCED
+        # Whether it has missed too much for `catch_up` to use the index.
+        self.needs_scan = False
 
     @property
     def options(self) -> int:

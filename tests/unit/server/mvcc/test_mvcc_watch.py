@@ -14,7 +14,7 @@ from balsad.server.mvcc import (
     WatchBatch,
     WatchStream,
 )
-from balsad.server.mvcc.catch_up import BYTES_PER_BATCH, EVENTS_PER_PASS, REVISIONS_PER_BATCH, ROWS_PER_PASS
+from balsad.server.mvcc.catch_up import BYTES_PER_BATCH, EVENTS_PER_PASS, REVISIONS_PER_BATCH
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 
@@ -372,52 +372,22 @@ def test_catch_up_batches_are_bounded_by_bytes(store: Store, inbox: Inbox, end: 
 
 
 @pytest.mark.parametrize("end", [b"", b"b"])
-def test_a_batch_of_large_values_asks_for_the_next_pass_soon(store: Store, inbox: Inbox, end: bytes) -> None:
-    """For a range, this also shows that the pass does not read far beyond its batch."""
-    for _ in range(200):
-        put(store, b"a", b"x" * (BYTES_PER_BATCH // 10))
-    inbox.stream.watch(b"a", end, 1)
-
-    store.watchers.sync_step()
-
-    assert store.watchers.wants_sync_soon
-    sync(store)
-    assert inbox.revisions() == list(range(2, 202))
-
-
-def test_a_watcher_far_behind_does_not_delay_nearly_synced_ones(store: Store, inbox: Inbox) -> None:
-    far, near = Inbox(store), inbox
-    for _ in range(5 * ROWS_PER_PASS):
-        put(store, b"a")
-    far.stream.watch(b"b", b"c", 1)
-    near.stream.watch(b"a", b"b", store.current_revision - 2)
-
-    store.watchers.sync_step()
-    store.watchers.sync_step()
-
-    assert len(near.events()) == 3
-    assert not far.stream.progress_if_synced()
-    assert sync(store) >= 3
-    assert far.stream.progress_if_synced()
-
-
-@pytest.mark.parametrize("end", [b"", b"b"])
 def test_a_sync_pass_is_bounded_by_the_total_of_events_sent(store: Store, inbox: Inbox, end: bytes) -> None:
     count, watches = 1000, 60
     for _ in range(count):
         put(store, b"a")
     for number in range(watches):
-        inbox.stream.watch(b"a", end * (number + 1), 1)
+        inbox.stream.watch(b"a", end * (number + 1), 2 + number)
 
     events_per_pass: list[int] = []
     while store.watchers.wants_sync:
         before = sum(len(batch.events) for _, batch in inbox.batches)
         store.watchers.sync_step()
         events_per_pass.append(sum(len(batch.events) for _, batch in inbox.batches) - before)
-        assert store.watchers.wants_sync_soon == store.watchers.wants_sync
 
-    assert sum(events_per_pass) == count * watches
-    assert EVENTS_PER_PASS <= max(events_per_pass) <= EVENTS_PER_PASS * 5 // 4
+    assert sum(events_per_pass) == sum(count - number for number in range(watches))
+    # An event that is read once costs each further watcher about an eighth.
+    assert EVENTS_PER_PASS <= max(events_per_pass) <= 8 * EVENTS_PER_PASS + count
 
 
 @pytest.mark.parametrize("value_size", [1, 5000])
@@ -426,11 +396,11 @@ def test_a_sync_pass_for_equal_watchers_is_bounded_by_the_bytes_sent(
 ) -> None:
     for _ in range(500):
         put(store, b"a", bytes(value_size))
-    for _ in range(500):
+    for _ in range(2000):
         inbox.stream.watch(b"a", b"b", 1)
 
     assert store.watchers.sync_step()
-    assert 0 < sum(len(batch.events) for _, batch in inbox.batches) * max(value_size, 128) < 48 << 20
+    assert 0 < sum(len(batch.events) for _, batch in inbox.batches) * max(value_size, 16) < 24 << 20
 
 
 def test_sync_passes_serve_many_watchers_in_rotation(store: Store) -> None:
@@ -444,7 +414,7 @@ def test_sync_passes_serve_many_watchers_in_rotation(store: Store) -> None:
 
     passes = sync(store)
 
-    assert passes >= 3000 // 512
+    assert passes >= 2
     assert all(len(inbox.batches) == 300 for inbox in inboxes)
     assert store.watchers.slow_count == 0
 

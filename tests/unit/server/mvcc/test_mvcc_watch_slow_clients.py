@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsad.server.mvcc import NoLeases, Store, WatchBatch, WatchStream
+from balsad.server.mvcc.catch_up import INDEXED_CHANGES_MAX
 from balsad.server.mvcc.watch import HELD_BYTES_MAX
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
@@ -82,7 +83,8 @@ def test_no_events_are_read_for_a_full_stream() -> None:
     backend = CountingBackend()
     store = Store(backend, leases=NoLeases())
     store.restore()
-    put(store, b"a", VALUE)
+    for _ in range(INDEXED_CHANGES_MAX + 1):
+        put(store, b"a", VALUE)
     client = Client(store, 0)
     client.stream.watch(b"a", b"b", 1)
     before = backend.scans
@@ -94,7 +96,7 @@ def test_no_events_are_read_for_a_full_stream() -> None:
     assert store.watchers.retry_victims()
     sync(store)
     assert backend.scans > before
-    assert client.revisions == [2]
+    assert client.revisions == list(range(2, store.current_revision + 1))
 
 
 @pytest.mark.parametrize("end", [b"", b"b"])

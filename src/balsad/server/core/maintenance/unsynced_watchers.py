@@ -1,7 +1,11 @@
-"""Brings unsynced watchers (those behind the store) up to date in bounded steps."""
+"""Brings unsynced watchers (those behind the store) up to date in bounded passes.
+
+Passes follow each other while the member has nothing else to do. A busy member gives them half of its time.
+"""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
@@ -11,25 +15,37 @@ if TYPE_CHECKING:
     from balsad.server.core.timers import Timers
     from balsad.server.mvcc import Store
 
-SYNC_S: Final = 0.1
-"""Minimum time between two passes over all unsynced watchers; the first one after a pause does not wait."""
-SYNC_SOON_S: Final = 0.01
+GATHER_S: Final = 0.01
+"""Delay of the first pass, so that watches that are created together share it."""
+PAUSE_S: Final = 0.001
+"""Time between two passes. It is extended while other work takes more than half of it."""
 RETRY_S: Final = 0.01
 
 
 class UnsyncedWatchers:
-    def __init__(self, store: Store, timers: Timers, flush: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        store: Store,
+        timers: Timers,
+        flush: Callable[[], None],
+        monotonic: Callable[[], float],
+        cpu_time: Callable[[], float] = time.thread_time,
+    ) -> None:
         """`flush` writes the gathered responses to the connections."""
         self._watchers = store.watchers
         self._timers = timers
         self._flush = flush
-        self._is_resting = False
+        self._monotonic = monotonic
+        self._cpu_time = cpu_time
+        # The time until which other work has precedence, and the CPU time at the start of the present pause.
+        self._yields_until = 0.0
+        self._paused_at_cpu_s = 0.0
 
     def poll(self) -> None:
         """Schedule the next pass if there are unsynced watchers."""
         watchers = self._watchers
-        if watchers.wants_sync and (watchers.wants_sync_soon or not self._is_resting):
-            self._timers.once("watch sync", SYNC_SOON_S, self._sync)
+        if watchers.wants_sync:
+            self._timers.once("watch sync", GATHER_S, self._sync)
         if watchers.wants_large_step:
             self._timers.once("watch large", 0, self._large_step)
         if watchers.wants_retry:
@@ -42,19 +58,21 @@ class UnsyncedWatchers:
         self.poll()
 
     def _sync(self) -> None:
-        self._is_resting = True
-        self._timers.once("watch rest", SYNC_S, self._end_rest)
-        self._watchers.sync_step()
-        self._flush()
+        began = self._monotonic()
+        is_busy = self._cpu_time() - self._paused_at_cpu_s > PAUSE_S / 2
+        if began >= self._yields_until or not is_busy:
+            self._watchers.sync_step()
+            self._flush()
+            ended = self._monotonic()
+            self._yields_until = ended + (ended - began)
+        self._paused_at_cpu_s = self._cpu_time()
+        if self._watchers.wants_sync:
+            self._timers.once("watch sync", PAUSE_S, self._sync)
         self.poll()
 
     def _large_step(self) -> None:
         self._watchers.large_step()
         self._flush()
-        self.poll()
-
-    def _end_rest(self) -> None:
-        self._is_resting = False
         self.poll()
 
     def _retry(self) -> None:
