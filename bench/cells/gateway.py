@@ -20,13 +20,20 @@ GROUP: Final = "gateway"
 PUT_COUNTS: Final = (1, 32, 64, 96, 127, 128)
 REQUESTS: Final = 100
 QUICK_REQUESTS: Final = 5
+STYLES: Final = {
+    "": (b"", b""),
+    " with escapes": (b"=", b"\\u003d"),
+    " with nulls": (b'"value"', b'"lease": null, "prevKv": null, "value"'),
+    " with unknown fields": (b'"value"', b'"comment": "none", "value"'),
+}
+"""What other JSON libraries write, as a replacement in the body."""
 
 
-def _measure(member: Member, puts: int, requests: int) -> Sample:
+def _measure(member: Member, puts: int, style: str, requests: int) -> Sample:
     """Raises LoadError."""
     value = b64encode(b"v" * 32).decode()
     operations = [{"requestPut": {"key": b64encode(b"json/%03d" % at).decode(), "value": value}} for at in range(puts)]
-    body = json.dumps({"success": operations}).encode()
+    body = json.dumps({"success": operations}).encode().replace(*STYLES[style])
     with contextlib.closing(http.client.HTTPConnection(member.address)) as connection:
 
         def post() -> None:
@@ -43,10 +50,10 @@ def _measure(member: Member, puts: int, requests: int) -> Sample:
     return {"cpu_us": meter.servers_s / requests * 1e6, OTHERS: meter.others}
 
 
-def _run(puts: int, settings: Settings) -> Samples:
+def _run(puts: int, style: str, settings: Settings) -> Samples:
     requests = QUICK_REQUESTS if settings.is_quick else REQUESTS
     with settings.members() as members:
-        return settings.run_rounds(lambda contender: _measure(members[contender.build], puts, requests))
+        return settings.run_rounds(lambda contender: _measure(members[contender.build], puts, style, requests))
 
 
 def _cell_name(puts: int) -> str:
@@ -55,5 +62,7 @@ def _cell_name(puts: int) -> str:
 
 def cells(is_quick: bool) -> list[Cell]:
     limits = thresholds.both_builds(Threshold("cpu_us", at_most=2.0))
-    counts = PUT_COUNTS[-1:] if is_quick else PUT_COUNTS
-    return [Cell(GROUP, _cell_name(puts), limits, partial(_run, puts)) for puts in counts]
+    kinds = [(puts, "") for puts in (PUT_COUNTS[-1:] if is_quick else PUT_COUNTS)]
+    if not is_quick:
+        kinds += [(PUT_COUNTS[-1], style) for style in STYLES if style]
+    return [Cell(GROUP, _cell_name(puts) + style, limits, partial(_run, puts, style)) for puts, style in kinds]

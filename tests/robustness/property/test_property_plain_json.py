@@ -25,7 +25,8 @@ REPLACEMENTS = (
     "\\/" "\u0031" "YQ==\n" "\ud800" "true" "MOD" "mod" "VALUE" "EQUAL" "key" "value" "lease" "version" "range_end"
     "rangeEnd" "request_put" "requestPut" "requestRange" "ID" "id" "iD" "unknown" {"key":"YQ==","key":"Yg=="}
     {"range_end":"YQ==","rangeEnd":"Yg=="} {"requestPut":{},"requestRange":{}} {"requestPut":{}} {"requestTxn":{}}
-    "1.0" {"version":0} {"version":"1","value":"YQ=="}
+    "1.0" "\u004dOD" "YQ\u003d\u003d" {"version":null,"value":"YQ=="} {"x":NaN} {"version":0}
+    {"version":"1","value":"YQ=="}
 """.split()
     + [b'" 1"', b'"\xff"', b'"\xc3\xa9"', b'"\t"', b'"\x7f"', b"{} {}"]
 )
@@ -51,6 +52,20 @@ def test_the_largest_usual_txn_is_plain() -> None:
 
 
 @pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (b"=", b"\\u003d"),
+        (b'"requestPut"', b'"requestRange": null, "requestTxn": null, "requestDeleteRange": null, "requestPut"'),
+        (b'"prev_kv": true', b'"prev_kv": null'),
+        (b'"key"', '"comment": {"é": [1.5, null]}, "key"'.encode()),
+    ],
+    ids=["escapes", "null alternatives", "nulls", "unknown fields"],
+)
+def test_a_txn_as_other_json_libraries_write_it_is_plain(old: bytes, new: bytes) -> None:
+    assert is_plain(full_txn().replace(old, new), TXN)
+
+
+@pytest.mark.parametrize(
     "body", [b"", b"[" * 4000, b"[" * 200_000, b'{"success":[{"requestTxn":' * 40 + b"{}" + b"}]}" * 40], ids=len
 )
 def test_empty_and_deep_bodies_are_left_to_the_dialect(body: bytes) -> None:
@@ -63,7 +78,7 @@ def test_changed_requests_of_each_route_are_read_as_by_both_dialects() -> None:
     for route in {route.request: route for route in ROUTES.values()}.values():
         message = filled(route.request())
         for body in (render(message).encode(), json.dumps(MessageToDict(message), indent=1).encode()):
-            assert is_plain(body, route) or not body.isascii() or b"\\u" in body, body
+            assert is_plain(body, route), body
             tokens = list(TOKEN.finditer(body)) + list(re.finditer(rb'"[^"]*"|[-\w]+', body))
             for token in chances.sample(tokens, min(len(tokens), 30)):
                 for text in REPLACEMENTS:

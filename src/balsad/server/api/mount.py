@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from balsad.server.api.audit import Recorder, record_calls
 from balsad.server.api.concurrency import register_concurrency
-from balsad.server.api.gateway import Gateway
+from balsad.server.api.gateway import Gateway, takes_open_body
 from balsad.server.api.http_lanes import classify_http
 from balsad.server.api.load_counters import ADJUST_INTERVAL_S, LoadCounters
 from balsad.server.api.slow_calls import CHECK_INTERVAL_S, SlowCalls
@@ -73,6 +73,7 @@ def mount(
         mounts |= v2_mounts(service, member.v2, member.v2_auth, append_counts)
     if config.enable_grpc_gateway:
         mounts["/v3/"] = Gateway(server, has_new_errors=config.level.has_new_errors, names_clients=recorder is not None)
+        paged.takes_open_body = takes_open_body
     if config.enable_pprof or config.log_level == "debug":
         log.info("pprof is enabled", extra={"path": "/debug/pprof"})
         mounts |= pprof_pages()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 if TYPE_CHECKING:
     from balsad.server.transport.admission import Ticket
     from balsad.server.transport.http1_connection import Http1Connection
+    from balsad.server.transport.open_body import OpenBody
 
 # Source: net/http DetectContentType.
 _BINARY: Final = re.compile(rb"[\x00-\x08\x0b\x0e-\x1a\x1c-\x1f]")
@@ -28,7 +29,7 @@ def with_type(headers: Mapping[str, str], body: bytes) -> Mapping[str, str]:
 
 
 class HttpRequest:
-    """A request with its whole body."""
+    """A request with its whole body, or with an open one."""
 
     def __init__(
         self,
@@ -54,6 +55,8 @@ class HttpRequest:
         self.secure = secure
         self.peer_name = peer_name
         self.peer_address = peer_address
+        self.open_body: OpenBody | None = None
+        """In place of `body`, if the client has not sent all of it yet; see `RpcServer.takes_open_body`."""
         self.small_ticket: Ticket | None = None
         """The place of a small request in its lane. A handler releases it before a wait that may take any time."""
         self.needs_client = False

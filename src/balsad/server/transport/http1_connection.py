@@ -3,7 +3,7 @@
     request line ──> headers ──> body ──> handler ──(response is sent)──> next request line
                         │          │            ├──(Connection: close)──> closed
                         │          │            └──(Upgrade)──> WebSocket, which reads all further input
-                        │          └──> BodyReader, which receives it piece by piece
+                        │          └──> BodyReader, which receives it piece by piece, such as an OpenBody
                         └──(responded before the body arrived)──> the rest is discarded ──> done
                                                       └──(more than 256 KiB)──> done, closed soon after
 
@@ -30,8 +30,9 @@ from balsad.server.transport.http1_request import (
     head_end,
     parse_head,
 )
-from balsad.server.transport.http1_response import WRITABLE_MARK, Http1Answer
+from balsad.server.transport.http1_response import DISCARD_BYTES_MAX, WRITABLE_MARK, DiscardedBody, Http1Answer
 from balsad.server.transport.http2_base import READ_S_MAX
+from balsad.server.transport.open_body import OpenBody
 from balsad.server.transport.plain_sink import close_sink
 
 if TYPE_CHECKING:
@@ -44,14 +45,9 @@ READING_BODY: Final = 1
 RESPONDING: Final = 2
 CLOSED: Final = 3
 LINGERING: Final = 4
-"""The request was refused with a response; further bytes are dropped.
-
-If it were closed at once, the kernel would reset the connection, and the client would lose the response.
-"""
+"""The request was refused, and further bytes are dropped. Closing at once would reset the connection, and the client
+would lose the response."""
 UPGRADED: Final = 5
-
-DISCARD_BYTES_MAX: Final = 256 << 10
-"""Bytes read of a body that is not used. Source: Go's maxPostHandlerReadBytes."""
 
 OUT_PIECES_MAX: Final = 64
 REQUESTS_PER_ITERATION_MAX: Final = 64
@@ -94,12 +90,12 @@ class Http1Connection:
         self.body_left = 0
         self.request: HttpRequest | None = None
         self.reader: BodyReader | None = None
-        self.postponed: Callable[[], None] | None = None
-        """The response to a request whose body is still being discarded."""
+        self.may_open_body = False
+        self.open_body: OpenBody | None = None
         self.discard_left = 0
         self.answer: Http1Answer | None = None
         self.websocket: WebSocket | None = None
-        self.framed_bytes = 0  # of its incomplete messages
+        self.framed_bytes = 0
         self.out: list[bytes] = []
         self.is_dirty = False
         self.in_batch = False
@@ -135,7 +131,6 @@ class Http1Connection:
         self._drop_queued()
         self._drop_body()
         self._disarm()
-        self.postponed = None
         self._drop_reader()
         responder = self.answer
         self.answer = self.websocket = self.request = None
@@ -192,6 +187,8 @@ class Http1Connection:
         self.buffered = self.buffered + data if self.buffered else data
         if self.state != RESPONDING:
             self._advance()
+        if self.open_body is not None and self.open_body.is_full:
+            self.sink.pause_reading()
         if len(self.buffered) > AHEAD_BYTES_MAX and self.state in (RESPONDING, UPGRADED):
             self.sink.pause_reading()
             if self.state == RESPONDING:
@@ -205,8 +202,8 @@ class Http1Connection:
         self.timer_tick = 0
         if self.awaits_server:
             self._arm()
-        elif self.postponed is not None:
-            self._respond_postponed()
+        elif isinstance(self.reader, DiscardedBody):
+            self.reader.end()
         elif self.state != RESPONDING or (self.answer is not None and not self.answer.started):
             if self.state == READING_HEAD and self.buffered:
                 self._exceeded(Limit.HEADER_TIMEOUT, self.limits.http_silence_s or self.limits.http_header_timeout_s)
@@ -261,13 +258,12 @@ class Http1Connection:
 
     def postpone(self, respond: Callable[[], None]) -> bool:
         """Delay an early response until the body has arrived, as in Go; returns whether it is delayed."""
-        if self.state != READING_BODY:
+        if self.state != READING_BODY or self.open_body is not None:
             return False
         self._drop_reader()
         if self.body_left > DISCARD_BYTES_MAX:
             return False
-        self.discard_left = DISCARD_BYTES_MAX
-        self.postponed = respond
+        self.reader = DiscardedBody(respond)
         return True
 
     def may_keep(self) -> bool:
@@ -279,6 +275,7 @@ class Http1Connection:
         self.answer = None
         self.request = None
         self.head_bytes = 0
+        self._drop_body()
         if self.state == CLOSED:
             return
         if self.overhead_bytes:
@@ -293,8 +290,7 @@ class Http1Connection:
         self._maybe_resume_reading()
         if not self.in_batch:
             if self.buffered and not self.is_waiting:
-                # Not at once: the code that responded is still running, and the next request must not see its partial
-                # state.
+                # Not at once: the next request must not see the partial state of the code that is still responding.
                 self._yield_to_loop()
             self._set_timer()
 
@@ -308,9 +304,9 @@ class Http1Connection:
         if self.state == UPGRADED and not self.is_waiting:
             self._yield_to_loop()
 
-    def count_framed(self, size: int) -> None:
-        """Set the bytes of the WebSocket's incomplete messages, which are charged like those of a body."""
-        added, self.framed_bytes = size - self.framed_bytes, size
+    def count_framed(self, added: int) -> None:
+        """Add to the bytes of incomplete messages in a WebSocket or an open body. They are charged like a body."""
+        self.framed_bytes += added
         self.last_read_at = self.server.now()
         self.intake.count_partial(added)
         self.server.hold(added)
@@ -358,6 +354,9 @@ class Http1Connection:
         self.server.limit_log.exceeded(limit, maximum, self.peer_address)
 
     def _drop_body(self) -> None:
+        if self.open_body is not None:
+            self.open_body.lost()
+            self.open_body = None
         size, self.framed_bytes = len(self.body) + self.framed_bytes, 0
         self.server.held_bytes -= size
         self.intake.count_partial(-size)
@@ -439,7 +438,8 @@ class Http1Connection:
         """Set the timeout for a request's head. A body may take any time while data arrives."""
         if self.state == LINGERING:
             return
-        is_partial = self.state == READING_BODY or (self.websocket is not None and self.websocket.awaits_client)
+        awaits_body = self.state == READING_BODY and not self.may_open_body
+        is_partial = awaits_body or (self.websocket is not None and self.websocket.awaits_client)
         if self.state != CLOSED and (is_partial or (self.state == READING_HEAD and self.limits.http_silence_s)):
             self._disarm()
             self._arm()
@@ -473,7 +473,8 @@ class Http1Connection:
 
     def _maybe_resume_reading(self) -> None:
         """Resume reading, unless there is another reason to pause."""
-        if not self.paused and not self.is_waiting and not self.awaits_server:
+        is_ahead = self.open_body is not None and self.open_body.is_full
+        if not (self.paused or self.is_waiting or self.awaits_server or is_ahead or self.state == CLOSED):
             self.sink.resume_reading()
 
     def _read_head(self) -> bool:
@@ -502,7 +503,8 @@ class Http1Connection:
         self._drop_body()
         self.body_left = head.length
         self.state = READING_BODY
-        body_bytes_max = self.limits.http_body_bytes_max
+        self.may_open_body = self.server.takes_open_body is not None and self.server.takes_open_body(request)
+        body_bytes_max = ENDLESS if self.may_open_body else self.limits.http_body_bytes_max
         if self.server.http_begin is not None:
             wanted = self.server.http_begin(request, responder)
             if self.state != READING_BODY:
@@ -510,7 +512,7 @@ class Http1Connection:
             if isinstance(wanted, int):
                 body_bytes_max = wanted
             else:
-                self.reader = wanted
+                self.reader = wanted or self.reader
                 body_bytes_max = ENDLESS
         if head.length > body_bytes_max:
             raise TooLargeError("413 Request Entity Too Large", "a body", body_bytes_max)
@@ -525,7 +527,8 @@ class Http1Connection:
         """Read more of a body; returns whether to continue at once."""
         data = self.buffered
         if self.chunked is not None:
-            piece = data if len(data) <= PIECE_BYTES or self.reader is not None else data[:PIECE_BYTES]
+            is_sliced = self.reader is None or isinstance(self.reader, OpenBody | DiscardedBody)
+            piece = data[:PIECE_BYTES] if is_sliced else data
             done, pos = self.chunked.feed(piece, 0)
             self.buffered = data[pos:]
             for part in self.chunked.parts:
@@ -543,26 +546,27 @@ class Http1Connection:
             return False
         if done:
             self._end_body()
+        elif self.may_open_body and self.body:
+            self._serve_open_body()
         return done or has_more
+
+    def _serve_open_body(self) -> None:
+        request, responder, received = self.request, self.answer, bytes(self.body)
+        assert request is not None and responder is not None
+        self._drop_body()
+        self.reader = self.open_body = request.open_body = OpenBody(self.count_framed, self._maybe_resume_reading)
+        self.reader.feed(received)
+        responder.serve(request)
 
     def _take(self, part: bytes) -> None:
         if self.reader is not None:
             self.reader.feed(part)
-        elif self.postponed is not None:
-            self.discard_left -= len(part)
-            if self.discard_left < 0:
-                self._respond_postponed()
         elif self.state == READING_BODY:
             # In one buffer: a list of many small pieces would take much more memory.
             self.body += part
             self.last_read_at = self.server.now()
             self.intake.count_partial(len(part))
             self.server.hold(len(part))
-
-    def _respond_postponed(self) -> None:
-        respond, self.postponed = self.postponed, None
-        assert respond is not None
-        respond()
 
     def _drop_reader(self) -> None:
         reader, self.reader = self.reader, None
@@ -573,14 +577,11 @@ class Http1Connection:
         self.state = RESPONDING
         self.served += 1
         self.chunked = None
-        request, responder = self.request, self.answer
-        if self.postponed is not None:
-            self._respond_postponed()
-            return
         reader, self.reader = self.reader, None
         if reader is not None:
             reader.end()
             return
+        request, responder = self.request, self.answer
         assert request is not None and responder is not None
         request.body = bytes(self.body)
         self._drop_body()

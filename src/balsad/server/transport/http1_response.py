@@ -19,6 +19,8 @@ if TYPE_CHECKING:
     from balsad.server.transport.http1_connection import Http1Connection
 
 WRITABLE_MARK: Final = 64 * 1024
+DISCARD_BYTES_MAX: Final = 256 << 10
+"""Bytes read of a body that is not used. Source: Go's maxPostHandlerReadBytes."""
 
 
 def reason(status: int) -> str:
@@ -26,6 +28,27 @@ def reason(status: int) -> str:
         return HTTPStatus(status).phrase
     except ValueError:
         return f"status code {status}"
+
+
+class DiscardedBody:
+    """The `BodyReader` of a request that has its response already. It is sent after the body, or much of it."""
+
+    def __init__(self, respond: Callable[[], None]) -> None:
+        self._respond: Callable[[], None] | None = respond
+        self._bytes_left = DISCARD_BYTES_MAX
+
+    def feed(self, data: bytes) -> None:
+        self._bytes_left -= len(data)
+        if self._bytes_left < 0:
+            self.end()
+
+    def end(self) -> None:
+        respond, self._respond = self._respond, None
+        if respond is not None:
+            respond()
+
+    def lost(self) -> None:
+        self._respond = None
 
 
 class Http1Answer:

@@ -520,7 +520,7 @@ class Http2Connection(Http2Control):
             raise Http2Error(frames.FLOW_CONTROL_ERROR, "stream window exceeded")
         if end_stream:
             stream.recv_closed = True
-        elif stream.recv_used > STREAM_WINDOW >> 1 and not self.is_narrow:
+        elif stream.recv_used > STREAM_WINDOW >> 1 and not self.is_narrow and not stream.withholds_window():
             self.out.append(window_update(stream_id, stream.recv_used))
             stream.recv_used = 0
         if payload:

@@ -7,10 +7,11 @@ from email.utils import formatdate
 from functools import partial
 from typing import TYPE_CHECKING
 
-from balsad.base.http2_frames import DATA, FLAG_END_STREAM, frame, header_frames
+from balsad.base.http2_frames import DATA, FLAG_END_STREAM, frame, header_frames, window_update
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.header_block import encode, status_field
 from balsad.server.transport.http import HttpRequest, has_body, with_type
+from balsad.server.transport.open_body import OpenBody
 from balsad.server.transport.stream import NARROW_WINDOW, Stream
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ class Http2Exchange(Stream):
     on_close: Callable[[], None] | None = None
     started: bool = False
     is_head: bool = False
+    open_body: OpenBody | None = None
 
     def __init__(self, connection: Http2Base, stream_id: int, headers: Headers) -> None:
         super().__init__(connection, stream_id)
@@ -37,6 +39,15 @@ class Http2Exchange(Stream):
     # Events of the connection.
 
     def on_data(self, data: bytes) -> None:
+        takes_open_body = self.connection.server.takes_open_body
+        if takes_open_body is not None and self.open_body is None and not self.body and not self.recv_closed:
+            request = self._request(b"")
+            if takes_open_body(request):
+                self.open_body = request.open_body = OpenBody(self.connection.count_partial, self._refill_window)
+                self._serve(request)
+        if self.open_body is not None:
+            self.open_body.feed(data)
+            return
         if len(self.body) + len(data) > self.connection.limits.http_body_bytes_max:
             self.drop_received()
             self.connection.exceeded(Limit.HTTP_SIZE, self.connection.limits.http_body_bytes_max)
@@ -49,8 +60,14 @@ class Http2Exchange(Stream):
         self.recv_closed = True
         if self.closed:
             return
+        if self.open_body is not None:
+            self.open_body.end()
+            return
         body = bytes(self.body)
         self.drop_received()
+        self._serve(self._request(body))
+
+    def _request(self, body: bytes) -> HttpRequest:
         method = "GET"
         fields: dict[str, str] = {}
         for name, value in self.headers.fields:
@@ -65,7 +82,7 @@ class Http2Exchange(Stream):
             fields.setdefault("host", self.headers.authority)
         self.is_head = method == "HEAD"
         connection = self.connection
-        request = HttpRequest(
+        return HttpRequest(
             method,
             self.headers.path,
             fields,
@@ -75,6 +92,9 @@ class Http2Exchange(Stream):
             peer_name=connection.peer_name,
             peer_address=connection.peer_address,
         )
+
+    def _serve(self, request: HttpRequest) -> None:
+        connection = self.connection
         self.ticket = connection.server.budget.admission.http_ticket(request)
         if self.ticket is None:
             connection.server.http(request, self)
@@ -83,7 +103,19 @@ class Http2Exchange(Stream):
 
     def missing_bytes(self) -> int:
         # The length need not be announced: a large body gets its window in steps.
-        return _WINDOW_STEP - len(self.body) % _WINDOW_STEP if len(self.body) >= NARROW_WINDOW else 0
+        size = len(self.body if self.open_body is None else self.open_body.data)
+        return _WINDOW_STEP - size % _WINDOW_STEP if size >= NARROW_WINDOW else 0
+
+    def withholds_window(self) -> bool:
+        return self.open_body is not None and self.open_body.is_full
+
+    def _refill_window(self) -> None:
+        if self.connection.is_narrow:
+            self.refill_narrow_window()
+        elif self.recv_used > NARROW_WINDOW and not (self.recv_closed or self.closed or self.withholds_window()):
+            self.connection.out.append(window_update(self.stream_id, self.recv_used))
+            self.recv_used = 0
+            self.connection.mark()
 
     def _release(self) -> None:
         if self.ticket is not None:
@@ -101,6 +133,8 @@ class Http2Exchange(Stream):
 
     def detach(self) -> None:
         self.on_close = self.on_writable = self.on_drained = None
+        if self.open_body is not None:
+            self.drop_received()
 
     # Methods for the application.
 
@@ -149,5 +183,7 @@ class Http2Exchange(Stream):
         return header_frames(self.stream_id, status_field(status) + encode(fields), is_all)
 
     def drop_received(self) -> None:
+        if self.open_body is not None:
+            self.open_body.lost()
         self.end_partial(len(self.body))
         self.body = bytearray()

@@ -78,6 +78,8 @@ class RpcServer:
         Returns a reader for the body's pieces, or the body's maximum size; None if the request already has its
         response.
         """
+        self.takes_open_body: Callable[[HttpRequest], bool] | None = None
+        """Called with a request's head: whether `http` gets the request, with an `open_body`, before its body ends."""
         self.http2_by: Callable[[asyncio.Transport, bytes], None] | None = None
         """Takes over HTTP/2 connections, with the bytes read so far."""
         self.serves_grpc = True

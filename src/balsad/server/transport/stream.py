@@ -85,13 +85,17 @@ class Stream:
     def on_half_close(self) -> None:
         """The peer has sent its last data."""
 
+    def withholds_window(self) -> bool:
+        """Whether the client has to wait until the application has read what it has sent."""
+        return False
+
     def missing_bytes(self) -> int:
         """What is still to come of a large message that has begun; 0 if there is none."""
         return 0
 
     def refill_narrow_window(self) -> None:
         """Give the client window for another small message, or queue for the window that a large one needs."""
-        if self.recv_closed or self.closed:
+        if self.recv_closed or self.closed or self.withholds_window():
             return
         missing = self.missing_bytes()
         if missing and missing > NARROW_WINDOW - self.recv_used:

@@ -143,7 +143,8 @@ class WebSocket(Http1Answer):
             body = bytes(self._received[: self._complete_bytes])
             del self._received[: self._complete_bytes]
             self._complete_bytes = 0
-        self.connection.count_framed(len(self._received) + len(self._protocol.reader.buffer))
+        held_bytes = len(self._received) + len(self._protocol.reader.buffer)
+        self.connection.count_framed(held_bytes - self.connection.framed_bytes)
         if body and self._on_data is not None:
             self._is_busy = True
             request = self._request.as_post(body)

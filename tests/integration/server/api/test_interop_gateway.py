@@ -98,6 +98,7 @@ STEPS: list[tuple[str, str]] = [
     ("/v3/lease/keepalive", "{"),
     ("/v3/lease/timetolive", json.dumps({"ID": 1001, "keys": True})),
     ("/v3/lease/leases", ""),
+    ("/v3/kv/txn", '{"success":[{"request_range":null,"request_put":{"key":"YQ\\u003d\\u003d","x":1,"x":[2]}}]}'),
     ("/v3/kv/lease/leases", "{}"),
     ("/v3/lease/revoke", json.dumps({"ID": 1001})),
     ("/v3/cluster/member/list", "{}"),
@@ -196,6 +197,11 @@ BROKEN = [
         '{"unknown":{"x":[1]}}',
         " {} trailing",
     ),
+    *(json.dumps({"key": key}) for key in ("YWJj\n", "YQ==\n", "YQ==\r\n\r\n", "YQ\n", "YQ\r\n", "YWJ\n", "YWJjY\n")),
+    *(
+        f'{{"key":"YQ==","keys_only":{first},"keysOnly":{second}}}'
+        for first, second in (("true", "false"), ("false", "true"), ("true", "null"))
+    ),
     *("\x00", "\xff", '{"\xff":1}', '{"key":"YQ==","limit":null,"keys_only":null}', "\ufeff{}"),
 ]
 
@@ -214,6 +220,18 @@ def test_each_request_gets_the_same_response_as_from_etcd(pair: tuple[Member, Me
         if actual != expected:
             different.append(f"{method}:\n  ours   {actual}\n  theirs {expected}")
     assert not different, "\n".join(different)
+
+
+@pytest.mark.parametrize(
+    "number", ["7587869999999999999.0", '"7.587869999999999999e18"', "9223372036854775807.0", "1e99999999999999999999"]
+)
+def test_an_id_in_the_notation_of_a_float_is_not_rounded(pair: tuple[Member, Member], number: str) -> None:
+    responses = [
+        fetch(f"{member.client_url}/v3/lease/timetolive", "POST", b'{"ID":%b}' % number.encode()) for member in pair
+    ]
+
+    actual, expected = ((status, json.loads(body).get("ID")) for status, body, _ in responses)
+    assert actual == expected
 
 
 @pytest.mark.long

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from balsad.client.grpc_status import Status
 from balsad.errors import Code
 from balsad.server.api.gateway.dialects import HTTP_STATUSES, Dialect
 from balsad.server.api.gateway.routes import Route
@@ -17,7 +18,6 @@ from balsad.server.api.web.responses import JSON
 from balsad.server.transport import HttpResponder
 
 if TYPE_CHECKING:
-    from balsad.client.grpc_status import Status
     from balsad.server.api.gateway.handlers import Gateway
 
 GRPC_TYPE: Final = {"Grpc-Metadata-Content-Type": "application/grpc"}
@@ -25,6 +25,7 @@ _UNSENT_BYTES_MAX: Final = 1 << 20
 _WHOLE_BYTES_MAX: Final = 256 << 10
 _MESSAGE_HEAD_BYTES: Final = 5
 SENT_PER_ITERATION: Final = 256
+_WINDOW_POLL_S: Final = 0.005
 
 Metadata = tuple[tuple[str, str], ...]
 
@@ -144,7 +145,34 @@ class StreamingCall(_Call):
         self._is_rendering = False
         self._is_draining = False
         self._status: Status | None = None
+        self._on_resumed: Callable[[], None] | None = None
         responder.on_writable = self._on_writable
+
+    def feed(self, messages: list[bytes], then: Callable[[], None], start: int = 0) -> None:
+        """Send more requests, as fast as the call takes them and the client reads the responses, and call `then`."""
+        loop = asyncio.get_running_loop()
+        if self._responder.closed:
+            return
+        if self.stream.paused:
+            self._on_resumed = partial(self.feed, messages, then, start)
+        elif self.stream.queued_bytes:
+            loop.call_later(_WINDOW_POLL_S, self.feed, messages, then, start)
+        elif start >= len(messages):
+            then()
+        else:
+            for message in messages[start : start + SENT_PER_ITERATION]:
+                self.stream.send(message)
+            self._gateway.loopback.flush()
+            loop.call_soon(self.feed, messages, then, start + SENT_PER_ITERATION)
+
+    def fail(self, code: Code, text: str) -> None:
+        """End the call, and the response with this error."""
+        self.cancel()
+        self.on_end(Status(code, text))
+
+    def cancel(self) -> None:
+        self._on_resumed = None
+        super().cancel()
 
     def on_message(self, data: bytes) -> None:
         self._unrendered.append(data)
@@ -152,6 +180,7 @@ class StreamingCall(_Call):
 
     def on_end(self, status: Status) -> None:
         self._status = status
+        self._on_resumed = None
         self._drain()
 
     def _drain(self) -> None:
@@ -199,3 +228,6 @@ class StreamingCall(_Call):
         if not self._is_rendering:
             self.stream.resume()
             self._gateway.loopback.flush()
+            on_resumed, self._on_resumed = self._on_resumed, None
+            if on_resumed is not None:
+                asyncio.get_running_loop().call_soon(on_resumed)

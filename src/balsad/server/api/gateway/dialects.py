@@ -13,8 +13,10 @@ Source: grpc-gateway 1.16 and 2.26 runtime (errors.go, mux.go, handler.go), gola
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
+from decimal import Decimal, InvalidOperation
 from http import HTTPStatus
 from typing import Any, Final, TypeAlias
 
@@ -88,29 +90,31 @@ def _unescape(match: re.Match[str]) -> str:
     return match[0] if match[0] == "\\\\" else chr(int(match[0][2:], 16))
 
 
-def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """The pairs as a dict. Raises ValueError for a name that occurs twice."""
-    value = dict(pairs)
-    if len(value) < len(pairs):
-        raise ValueError("duplicate field")
-    return value
+class _Object(dict[str, Any]):
+    """A JSON object, and its fields as they were written: a name may occur twice."""
+
+    def __init__(self, pairs: list[tuple[str, Any]]) -> None:
+        super().__init__(pairs)
+        self.pairs = pairs
 
 
-def _known_names(item: Any, enum: Any) -> Any:
-    """The value of an enum field without unknown names: protobuf's own reader takes "1" for a number."""
-    if isinstance(item, list):
-        return [_known_names(value, enum) for value in item]
-    return "" if isinstance(item, str) and item not in enum.values_by_name else item
+class _Float(float):
+    """A number with a fraction or an exponent, and how it was written."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
 
 
-def _check_fields(value: dict[str, Any], kind: Any, depth: int = 0) -> None:
+def _check_fields(value: _Object, kind: Any, depth: int = 0) -> None:
     """Refuse or remove what protobuf's reader wrongly accepts; `kind` is a message's descriptor. Raises ValueError."""
     if depth > NESTED_MAX:
         raise ValueError("exceeded max depth")
     seen: set[str] = set()
-    for name, item in value.items():
-        field = kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)
+    for name, item in value.pairs:
+        # protobuf cannot look up a name with half a surrogate pair.
+        field = (kind.fields_by_name.get(name) or kind.fields_by_camelcase_name.get(name)) if name.isascii() else None
         if field is None:
+            value.pop(name, None)
             continue
         if field.name in seen:
             raise ValueError(f"duplicate field {json.dumps(name)}")
@@ -120,21 +124,45 @@ def _check_fields(value: dict[str, Any], kind: Any, depth: int = 0) -> None:
             if oneof.full_name in seen:
                 raise ValueError(f"error parsing {json.dumps(name)}, oneof {oneof.full_name} is already set")
             seen.add(oneof.full_name)
-        if field.enum_type is not None:
-            value[name] = _known_names(item, field.enum_type)
-        for element in item if isinstance(item, list) else (item,):
-            if field.message_type is not None and isinstance(element, dict):
-                _check_fields(element, field.message_type, depth + 1)
-            elif field.type == field.TYPE_BYTES and isinstance(element, str):
-                match = _BASE64.fullmatch(element)
-                if match is None or (match[1] and len(element) % 4) or len(element) % 4 == 1:
-                    raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(element)}")
-            elif field.enum_type is not None and isinstance(element, int | float):
-                if isinstance(element, bool) or element % 1 or not -(1 << 31) <= element < 1 << 31:
-                    raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(element)}")
-            elif field.cpp_type in INTS and isinstance(element, str) and not _NUMBER.fullmatch(element):
-                go_type = INTS[field.cpp_type][0]
-                raise ValueError(f"invalid value for {go_type} field {field.name}: {json.dumps(element)}")
+        if isinstance(item, list):
+            value[name] = [_check_value(element, field, depth) for element in item]
+        else:
+            value[name] = _check_value(item, field, depth)
+
+
+def _check_value(value: Any, field: Any, depth: int) -> Any:
+    """One value of a field, in the form that protobuf's reader takes as Go's does. Raises ValueError."""
+    if field.message_type is not None and isinstance(value, _Object):
+        _check_fields(value, field.message_type, depth + 1)
+    elif field.type == field.TYPE_BYTES and isinstance(value, str):
+        return _base64(value, field)
+    elif field.enum_type is not None and isinstance(value, str):
+        # protobuf's own reader takes "1" for a number.
+        return value if value.isascii() and value in field.enum_type.values_by_name else ""
+    elif field.enum_type is not None and isinstance(value, int | float):
+        if isinstance(value, bool) or value % 1 or not -(1 << 31) <= value < 1 << 31:
+            raise ValueError(f"invalid value for enum field {field.name}: {json.dumps(value)}")
+    elif field.cpp_type in INTS and isinstance(value, str | _Float):
+        return _integer(value if isinstance(value, str) else value.text, field)
+    return value
+
+
+def _base64(text: str, field: Any) -> str:
+    """The text without line breaks. Go expects padding if the length with them is a multiple of 4, and else none."""
+    joined = text.replace("\n", "").replace("\r", "")
+    match = _BASE64.fullmatch(joined)
+    if match is None or len(joined) % 4 == 1 or (match[1] if len(text) % 4 else len(joined) % 4):
+        raise ValueError(f"invalid value for bytes field {field.name}: {json.dumps(text)}")
+    return joined
+
+
+def _integer(text: str, field: Any) -> int:
+    """The exact value of a number in any notation: as a float, a 64-bit ID would be rounded."""
+    go_type, low, high = INTS[field.cpp_type]
+    with contextlib.suppress(InvalidOperation):
+        if _NUMBER.fullmatch(text) and low <= (number := Decimal(text)) <= high and number == int(number):
+            return int(number)
+    raise ValueError(f"invalid value for {go_type} field {field.name}: {json.dumps(text)}")
 
 
 class GatewayV2:
@@ -145,8 +173,8 @@ class GatewayV2:
         from google.protobuf.json_format import ParseDict, ParseError
 
         try:
-            value = json.loads(text[span[0] : span[1]], object_pairs_hook=_unique)
-            if not isinstance(value, dict):
+            value = json.loads(text[span[0] : span[1]], object_pairs_hook=_Object, parse_float=_Float)
+            if not isinstance(value, _Object):
                 raise ValueError("syntax error (line 1:1): expected an object")
             _check_fields(value, message.DESCRIPTOR)
             ParseDict(value, message, ignore_unknown_fields=True, max_recursion_depth=NESTED_MAX + 1)

@@ -1,7 +1,7 @@
 """HTTP handlers of the JSON gateway: they convert a JSON POST to a gRPC call, and its response to JSON.
 
     POST /v3/kv/range {"key":"YQ=="}   -->  /etcdserverpb.KV/Range   -->  {"header":{...},"kvs":[...],"count":"1"}
-    POST /v3/watch ...                 -->  {"result":{...}} a line, for as long as the client listens
+    POST /v3/watch ...                 -->  {"result":{...}} a line, also while the body is still open
     GET /v3/watch, Upgrade: websocket  <->  the same requests and lines, each as a message
 
 Source: grpc-gateway 1.16 runtime (mux.go, handler.go, errors.go), etcd server/embed/serve.go.
@@ -27,9 +27,10 @@ from balsad.server.api.gateway.calls import (
 )
 from balsad.server.api.gateway.dialects import Dialect, GatewayV1, GatewayV2
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
-from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread
+from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread, TooLargeError
 from balsad.server.api.gateway.plain_json import read_plain
 from balsad.server.api.gateway.renderer import Renderer
+from balsad.server.api.gateway.request_stream import RequestStream
 from balsad.server.api.gateway.routes import ROUTES, Route
 from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
 from balsad.server.api.web.responses import JSON
@@ -41,8 +42,10 @@ _RESERVED: Final = ("grpc-", "te", "content-type", "user-agent", ":")
 _INLINE_BYTES_MAX: Final = 256 << 10
 _INLINE_VALUES_MAX: Final = 512
 """Bodies within both limits are parsed on the event loop, in a few milliseconds at most."""
-_PLAIN_VALUES_MAX: Final = 4096
-"""The same limit for plain bodies, which are read faster. A txn with three lists of 128 entries fits."""
+_PLAIN_VALUES_MAX: Final = 8192
+"""The same limit for plain bodies, which are read faster. A txn with three lists of 128 entries fits, also with
+every field given.
+"""
 VALUES_MAX: Final = 250_000
 """Maximum number of JSON values in a body: parsing takes about 300 bytes of memory for each."""
 
@@ -71,12 +74,10 @@ class Gateway:
             self.dialect.refuse_method(responder)
             return
         request.needs_client = route.joins_queue
-        is_short = len(request.body) <= _INLINE_BYTES_MAX
-        if is_short and (messages := _read_plain(request.body, route)):
-            self._on_parsed(request, route, responder, messages)
+        if request.open_body is not None:
+            RequestStream(self, route, request, request.open_body, responder, self._metadata(request))
             return
-        parse = partial(_read_messages if is_short else _read_long, request.body, route, self.dialect)
-        job = self.parse(request, responder, parse, partial(self._on_parsed, request, route, responder))
+        job = self.read_request(request, route, partial(self._on_parsed, request, route, responder))
         if job is not None:
             responder.on_close = partial(setattr, job, "is_canceled", True)
 
@@ -92,14 +93,19 @@ class Gateway:
         else:
             WebSocketCall(self, route, request, _client(request, with_port=self._names_clients))
 
+    def read_request(self, request: HttpRequest, route: Route, done: Callable[[Outcome], None]) -> ParseJob | None:
+        """Call `done` with the encoded requests in a request's body. Returns the job if that takes long."""
+        is_short = len(request.body) <= _INLINE_BYTES_MAX
+        if is_short and (messages := _read_plain(request.body, route)):
+            done(messages)
+            return None
+        parse = partial(_read_messages if is_short else _read_long, request.body, route, self.dialect)
+        return self.parse(request, parse, done)
+
     def parse(
-        self,
-        request: HttpRequest,
-        responder: HttpResponder,
-        parse: Callable[[], list[bytes]],
-        done: Callable[[Outcome], None],
+        self, request: HttpRequest, parse: Callable[[], list[bytes]], done: Callable[[Outcome], None]
     ) -> ParseJob | None:
-        """Run `parse` for a request's body, unless that is refused. Returns the job if it takes long."""
+        """Run `parse` for a request's body, unless that has too many values. Returns the job if it takes long."""
         body = request.body
         values = _count_values(body)
         if len(body) <= _INLINE_BYTES_MAX and values + body.count(b"\\") <= _INLINE_VALUES_MAX:
@@ -109,36 +115,50 @@ class Gateway:
                 done(error)
             else:
                 done(messages)
-        elif self._admit_large(request, values, responder):
+        elif values > VALUES_MAX:
+            self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
+            done(TooLargeError(f"request body has more than {VALUES_MAX} JSON values"))
+        else:
             job = ParseJob(parse, done)
             self._parser.submit(job)
             return job
         return None
 
-    def _admit_large(self, request: HttpRequest, values: int, responder: HttpResponder) -> bool:
-        """Whether a large body may be parsed; if not, the client gets an error."""
-        if values > VALUES_MAX:
-            self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
-            text = f"request body has more than {VALUES_MAX} JSON values"
-            respond_error(self.dialect, responder, Code.RESOURCE_EXHAUSTED, text)
-            return False
-        return True
+    def check_size(self, request: HttpRequest, size: int) -> TooLargeError | None:
+        """The error for a message of an open body that is larger than a complete body may be."""
+        size_max = self._server.limits.http_body_bytes_max
+        if size <= size_max:
+            return None
+        self._server.limit_log.exceeded(Limit.HTTP_SIZE, size_max, request.peer_address)
+        return TooLargeError(f"a request in the body is larger than {size_max} bytes")
+
+    def _metadata(self, request: HttpRequest) -> Metadata:
+        # Before the client's own metadata, as the first of two equal names counts.
+        return (*_client(request, with_port=self._names_clients), *_header_metadata(request))
 
     def _on_parsed(self, request: HttpRequest, route: Route, responder: HttpResponder, messages: Outcome) -> None:
+        if isinstance(messages, TooLargeError):
+            respond_error(self.dialect, responder, Code.RESOURCE_EXHAUSTED, str(messages))
+            return
         if isinstance(messages, GoJsonError):
             respond_error(self.dialect, responder, broken_json_code(route), str(messages))
             return
         if isinstance(messages, Exception):
             respond_error(self.dialect, responder, Code.INTERNAL, "cannot parse the request body")
             raise messages
-        # Before the client's own metadata, as the first of two equal names counts.
-        metadata = (*_client(request, with_port=self._names_clients), *_metadata(request))
+        metadata = self._metadata(request)
         if route.has_many_responses:
             StreamingCall(self, route, responder, metadata, GRPC_TYPE if messages else {}).send(messages)
         else:
             call = UnaryCall(self, route, responder, metadata)
             call.small_ticket = request.small_ticket
             call.send(messages)
+
+
+def takes_open_body(request: HttpRequest) -> bool:
+    """Whether a request, of which only the head is known, is for a method with a stream of requests."""
+    route = ROUTES.get(request.path.replace("/v3beta/", "/v3/", 1))
+    return route is not None and route.has_many_requests and request.method == "POST" and not request.asks_for_websocket
 
 
 def _count_values(body: bytes) -> int:
@@ -182,7 +202,7 @@ def _read_messages(body: bytes, route: Route, dialect: Dialect) -> list[bytes]:
             return messages
 
 
-def _metadata(request: HttpRequest) -> Metadata:
+def _header_metadata(request: HttpRequest) -> Metadata:
     """The call's metadata from the HTTP headers. Source: runtime annotateContext, etcd's token by Authorization."""
     metadata: list[tuple[str, str]] = []
     for name, value in request.headers.items():

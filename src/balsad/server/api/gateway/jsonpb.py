@@ -51,9 +51,8 @@ def parse(text: bytes, span: Span, ends: Ends, message: Message, depth: int = 0)
     if depth > NESTED_MAX:
         raise GoJsonError("exceeded max depth")
     for field in message.DESCRIPTOR.fields:
-        value = fields.get(field.name)
-        if value is None:
-            value = fields.get(field.json_name)
+        # With both spellings, the one in lowerCamel counts.
+        value = fields.get(field.json_name) or fields.get(field.name)
         if value is None or _is_null(text, value):
             continue
         if is_repeated(field):

@@ -26,6 +26,10 @@ _LOOP_CHECK_S: Final = 0.5
 Outcome = list[bytes] | Exception
 
 
+class TooLargeError(Exception):
+    """A request exceeds a limit, and is not parsed."""
+
+
 class _AbandonedError(BaseException):
     """Ends a parse whose result is no longer needed."""
 

@@ -2,9 +2,9 @@
 
     {"success":[{"requestPut":{"key":"YQ==","lease":"7"}}]}   -->   TxnRequest(success=[{"request_put": {...}}])
 
-A plain request is one ASCII object with known fields, each given once and not null, with padded standard base64,
-decimal integers and known enum values. Its only escape is that of a slash. This reader refuses nothing: the dialect's
-own parser reads every other body, and words the errors.
+A plain request is one object in UTF-8 whose fields are each given once, with padded standard base64, decimal integers
+and known enum values. Unknown fields and nulls are skipped. Letters and digits are not escaped. This reader refuses
+nothing: the dialect's own parser reads every other body, and words the errors.
 """
 
 from __future__ import annotations
@@ -29,18 +29,25 @@ _INTEGER_TYPES: Final = (
     FieldDescriptor.CPPTYPE_UINT32,
     FieldDescriptor.CPPTYPE_UINT64,
 )
-# An object becomes a tuple of pairs, which keeps repeated names. An integer stays as it was written, in bytes.
-_decode: Final = json.JSONDecoder(object_pairs_hook=tuple, parse_int=str.encode).decode
+# The dialect of 3.5 does not unescape integers and the names of enum values.
+_ESCAPED_WORD: Final = re.compile(rb"\\u00(?:2[dD]|3[0-9]|4[1-9a-fA-F]|5[0-9aAfF]|6[1-9a-fA-F]|7[0-9aA])")
 
 
 class _NotPlainError(ValueError):
     pass
 
 
+def _refuse_constant(name: str) -> None:
+    raise _NotPlainError
+
+
+# An object becomes a tuple of pairs, which keeps repeated names. An integer stays as it was written, in bytes.
+_decode: Final = json.JSONDecoder(object_pairs_hook=tuple, parse_int=str.encode, parse_constant=_refuse_constant).decode
+
+
 class _Field(NamedTuple):
     name: str
-    slot: str
-    """Two fields of an object must not have the same: the name of the field's oneof, or its own."""
+    oneof: Any
     is_repeated: bool
     message_type: Any
     convert: Callable[[Any], Any]
@@ -49,10 +56,10 @@ class _Field(NamedTuple):
 
 def read_plain(body: bytes, kind: type[Message]) -> bytes | None:
     """The encoded request; None if the body is not plain. It takes about a microsecond for each JSON value."""
-    if b"\\" in body and body.count(b"\\") != body.count(b"\\/"):
+    if _ESCAPED_WORD.search(body):
         return None
     try:
-        return kind(**_message(_decode(body.decode("ascii")), kind.DESCRIPTOR, 0)).SerializeToString()
+        return kind(**_message(_decode(body.decode()), kind.DESCRIPTOR, 0)).SerializeToString()
     except (ValueError, RecursionError):  # protobuf raises ValueError for a number that is out of range
         return None
 
@@ -62,13 +69,21 @@ def _message(pairs: Any, descriptor: Any, depth: int) -> dict[str, Any]:
         raise _NotPlainError
     fields = _fields(descriptor)
     values: dict[str, Any] = {}
-    slots: set[str] = set()
+    given: set[Any] = set()
     for given_name, value in pairs:
         field = fields.get(given_name)
         if field is None:
+            continue
+        name, oneof, is_list, message_type, convert = field
+        if name in given:
             raise _NotPlainError
-        name, slot, is_list, message_type, convert = field
-        slots.add(slot)
+        given.add(name)
+        if value is None:
+            continue
+        if oneof is not None:
+            if oneof in given:
+                raise _NotPlainError
+            given.add(oneof)
         if not is_list:
             values[name] = convert(value) if message_type is None else _message(value, message_type, depth + 1)
         elif type(value) is not list:
@@ -77,8 +92,6 @@ def _message(pairs: Any, descriptor: Any, depth: int) -> dict[str, Any]:
             values[name] = [convert(item) for item in value]
         else:
             values[name] = [_message(item, message_type, depth + 1) for item in value]
-    if len(slots) < len(pairs):
-        raise _NotPlainError
     return values
 
 
@@ -87,8 +100,7 @@ def _fields(descriptor: Any) -> dict[str, _Field]:
     """The fields of a message by both of their names."""
     fields: dict[str, _Field] = {}
     for field in descriptor.fields:
-        slot = (field.containing_oneof or field).name
-        entry = _Field(field.name, slot, is_repeated(field), field.message_type, _converter(field))
+        entry = _Field(field.name, field.containing_oneof, is_repeated(field), field.message_type, _converter(field))
         fields[field.name] = fields[field.json_name] = entry
     return fields
 

@@ -8,20 +8,13 @@ Source: etcd server/embed/serve.go, github.com/tmc/grpc-websocket-proxy.
 
 from __future__ import annotations
 
-import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import Code
-from balsad.server.api.gateway.calls import (
-    SENT_PER_ITERATION,
-    Metadata,
-    StreamingCall,
-    UnaryCall,
-    broken_json_code,
-    respond_error,
-)
+from balsad.server.api.gateway.calls import Metadata, StreamingCall, UnaryCall, broken_json_code, respond_error
 from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError, scan
+from balsad.server.api.gateway.parser_thread import TooLargeError
 from balsad.server.transport.websocket import WebSocket
 
 if TYPE_CHECKING:
@@ -33,7 +26,6 @@ if TYPE_CHECKING:
 _BEARER: Final = "Bearer"
 _UNFINISHED_BYTES_MAX: Final = 16 << 10
 """Size of a JSON value that a later message may continue. It is scanned again with each message."""
-_WINDOW_POLL_S: Final = 0.005
 
 
 class WebSocketCall:
@@ -60,7 +52,7 @@ class WebSocketCall:
     def _on_data(self, request: HttpRequest) -> None:
         request.body, self._unfinished = self._unfinished + request.body, b""
         parse = partial(self._parse, request.body)
-        self._job = self._gateway.parse(request, self._socket, parse, partial(self._on_parsed, request))
+        self._job = self._gateway.parse(request, parse, partial(self._on_parsed, request))
         if self._socket.closed:
             self._cancel()
 
@@ -94,7 +86,9 @@ class WebSocketCall:
         elif not messages:
             socket.receive_more()
         elif route.has_many_requests:
-            self._send(self._call or self._open(), messages, 0)
+            call = self._call or self._open()
+            assert isinstance(call, StreamingCall)
+            call.feed(messages, socket.receive_more)
         else:
             socket.ignore_data()
             call = self._open()
@@ -105,6 +99,9 @@ class WebSocketCall:
 
     def _refuse(self, error: Exception) -> None:
         self._cancel()
+        if isinstance(error, TooLargeError):
+            respond_error(self._gateway.dialect, self._socket, Code.RESOURCE_EXHAUSTED, str(error))
+            return
         if not isinstance(error, GoJsonError):
             respond_error(self._gateway.dialect, self._socket, Code.INTERNAL, "cannot parse the message")
             raise error
@@ -121,21 +118,6 @@ class WebSocketCall:
         self._call.on_failure = socket.set_status
         socket.on_close = self._cancel
         return self._call
-
-    def _send(self, call: StreamingCall | UnaryCall, messages: list[bytes], start: int) -> None:
-        """Send the requests from `start` on, as fast as the call's window allows, and then ask for more."""
-        if self._socket.closed:
-            return
-        loop = asyncio.get_running_loop()
-        if call.stream.queued_bytes:
-            loop.call_later(_WINDOW_POLL_S, self._send, call, messages, start)
-        elif start >= len(messages):
-            self._socket.receive_more()
-        else:
-            for message in messages[start : start + SENT_PER_ITERATION]:
-                call.stream.send(message)
-            self._gateway.loopback.flush()
-            loop.call_soon(self._send, call, messages, start + SENT_PER_ITERATION)
 
 
 def _authorization(request: HttpRequest) -> Metadata:
