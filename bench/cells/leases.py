@@ -16,6 +16,8 @@ from bench.loads.workloads import RANGE, TXN
 
 GRANT: Final = "/etcdserverpb.Lease/LeaseGrant"
 KEEP_ALIVE: Final = "/etcdserverpb.Lease/LeaseKeepAlive"
+LIST: Final = "/etcdserverpb.Lease/LeaseLeases"
+TIME_TO_LIVE: Final = "/etcdserverpb.Lease/LeaseTimeToLive"
 LONG_TTL_S: Final = 3600
 STREAMS: Final = 10
 IN_FLIGHT: Final = 10
