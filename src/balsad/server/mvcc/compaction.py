@@ -74,6 +74,11 @@ class CompactionJob:
         """The hash, when the job is finished; None if it was not requested."""
         return None if self._hash is None else self._hash.result
 
+    @property
+    def is_in_index(self) -> bool:
+        """Whether the next batch works on the index, and so writes nothing."""
+        return self._keys_left > 0 or bool(self._gone)
+
     def step(self) -> bool:
         """Do one batch; True once this compaction is finished."""
         if self.finished:

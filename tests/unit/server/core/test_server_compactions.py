@@ -19,6 +19,7 @@ class FakeJob:
         self.told, self.name, self.left = told, name, steps
         self.grouped = 0
         self.forgets = 0
+        self.is_in_index = False
         self.commits: FakeCommits | None = None  # to which it adds a hundred deletes with every step
 
     def step(self) -> bool:
@@ -52,13 +53,13 @@ class FakeCommits:
 
 
 class World:
-    def __init__(self) -> None:
+    def __init__(self, pause_s: float = 0.001) -> None:
         self.told: list[Any] = []
         self.failures: list[BaseException] = []
         self.commits = FakeCommits(self.told)
         self.compactions = Compactions(
             cast(BackendCommits, self.commits),
-            pause_s=0.001,
+            pause_s=pause_s,
             failed=self.failures.append,
             stepped=lambda job, seconds: None,
             finished=lambda job, seconds: None,
@@ -76,6 +77,18 @@ class World:
     async def finish(self) -> None:
         await until(lambda: self.failures or not self.compactions.is_running)
         await asyncio.sleep(0.005)
+
+
+def test_the_configured_pause_does_not_delay_work_on_the_index() -> None:
+    async def scenario() -> None:
+        world = World(pause_s=3600)
+        job = FakeJob(world.told, "index", 3)
+        job.is_in_index = True
+        world.compactions.start(cast(CompactionJob, job))
+        await world.finish()
+        assert world.told == ["index"] * 3
+
+    in_loop(scenario())
 
 
 def test_compactions_run_in_order_and_each_notifies_its_own_caller() -> None:

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 
 _BEHIND_S: Final = 0.002
+_INDEX_PAUSE_S: Final = 0.002
+"""The configured pause spares the disk. etcd makes none while it compacts its index."""
 _FREED_MANY: Final = 500
 
 
@@ -105,7 +107,8 @@ class Compactions:
                 gc.collect(1)
             self._stepped(self._jobs[0], time.perf_counter() - began)
             if not finished:
-                self._timer = self._loop.call_later(self._pause_s, self._step)
+                pause_s = min(self._pause_s, _INDEX_PAUSE_S) if job.is_in_index else self._pause_s
+                self._timer = self._loop.call_later(pause_s, self._step)
                 return
             job = self._jobs.pop(0)
             self._finished(job, time.perf_counter() - self._began.pop(job))
