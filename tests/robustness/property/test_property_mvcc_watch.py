@@ -34,7 +34,7 @@ def small_pieces(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(catch_up, "ROWS_AT_ONCE", 2)
     monkeypatch.setattr(catch_up, "EVENTS_PER_PASS", 20)
     monkeypatch.setattr(catch_up, "INDEXED_KEYS_MAX", 3)
-    monkeypatch.setattr(catch_up, "INDEXED_CHANGES_MAX", 3)
+    monkeypatch.setattr(catch_up, "INDEXED_CHANGES_MAX", 2)
     monkeypatch.setattr(catch_up, "BYTES_PER_BATCH", 60)
     monkeypatch.setattr(catch_up, "BYTES_PER_PASS", 120)
     monkeypatch.setattr(watch, "WATCHERS_PER_PASS", 3)

@@ -4,7 +4,7 @@ Watchers with the same range and options, an audience, share the events that a p
 
 | The audience watches | Source |
 |---|---|
-| One key, or a range with few keys and few missed changes | The index, which names the rows |
+| One key, or a range with few keys and few missed changes among many | The index, which names the rows |
 | Any other range | One scan of the `key` bucket, which all these audiences share |
 
 Passes begin alternately at the watcher that is furthest behind and at those nearest to the head. The first kind
@@ -46,6 +46,7 @@ _ROWS_AT_ONCE_MIN: Final = 8
 INDEXED_KEYS_MAX: Final = 2000
 INDEXED_CHANGES_MAX: Final = 64
 """A row takes several times longer to look up than to scan."""
+_NARROW_SEGMENTS_MAX: Final = 16
 
 # Work that takes about as long as one event.
 _KEYS_PER_EVENT: Final = 32
@@ -97,24 +98,32 @@ class _KeyMap:
     segments   []     [a]    [a, x]    [x]    []
     """
 
-    __slots__ = ("audiences", "bounds", "segments")
+    __slots__ = ("_completed", "audiences", "bounds", "segments", "wide")
 
     def __init__(self, audiences: list[_Audience]) -> None:
-        """Take the first audiences, as many as can be mapped in one pass: ranges may overlap in any number."""
         ends = [audience.first.end or audience.first.key + b"\0" for audience in audiences]
+        self.audiences = audiences
         self.bounds = sorted({*[audience.first.key for audience in audiences], *ends})
         self.segments: list[list[_Audience]] = [[] for _ in range(len(self.bounds) + 1)]
-        self.audiences: list[_Audience] = []
-        entries = 0
+        # Ranges of many segments, each with its first and the one after its last. Entering them all is quadratic.
+        self.wide: list[tuple[int, int, _Audience]] = []
+        self._completed: set[int] = set()
         for audience, end in zip(audiences, ends, strict=True):
             first = bisect_right(self.bounds, audience.first.key)
             stop = len(self.segments) if end == OPEN_END else bisect_right(self.bounds, end)
-            for at in range(first, stop):
-                self.segments[at].append(audience)
-            self.audiences.append(audience)
-            entries += stop - first
-            if entries >= EVENTS_PER_PASS * _KEYS_PER_EVENT:
-                break
+            if stop - first > _NARROW_SEGMENTS_MAX:
+                self.wide.append((first, stop, audience))
+            else:
+                for at in range(first, stop):
+                    self.segments[at].append(audience)
+
+    def complete(self, at: int) -> int:
+        """Enter the wide ranges in a segment before it is used. Returns the cost."""
+        if at in self._completed:
+            return 0
+        self._completed.add(at)
+        self.segments[at] += [audience for first, stop, audience in self.wide if first <= at < stop]
+        return len(self.wide) // _KEYS_PER_EVENT
 
 
 class _Reading:
@@ -162,7 +171,10 @@ class _Reading:
                 self._size += len(kv)
                 revision_cost += 1
                 key = key_of(kv)
-                audiences = segments[bisect_right(bounds, key)]
+                at = bisect_right(bounds, key)
+                if key_map.wide:
+                    self.read_cost += key_map.complete(at)
+                audiences = segments[at]
                 if audiences:
                     size_before = self._size
                     open_count -= self._add_event(audiences, key, kv, main, is_tombstone(row_key))
@@ -238,12 +250,13 @@ class CatchUp:
         index, first = self._store.index, audience.first
         stop = self._store.current_revision + 1
         reading.read_cost += _AUDIENCE_COST
+        is_far = stop - audience.start > INDEXED_CHANGES_MAX
         metas: list[KeyMeta] | None = None
         if not first.end:
             metas = index.changes(first.key, audience.start, REVISIONS_PER_BATCH)
             if len(metas) >= REVISIONS_PER_BATCH:
                 stop = min(stop, metas[-1][0] + 1)
-        elif (key_count := index.count_ever(first.key, first.end)) <= INDEXED_KEYS_MAX:
+        elif is_far and (key_count := index.count_ever(first.key, first.end)) <= INDEXED_KEYS_MAX:
             reading.read_cost += key_count // _KEYS_PER_EVENT
             metas = index.range_changes(first.key, first.end, audience.start, INDEXED_CHANGES_MAX)
         if metas is None:

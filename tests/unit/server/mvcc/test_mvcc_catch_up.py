@@ -70,6 +70,14 @@ def test_watchers_at_different_revisions_share_the_scan(store):
     assert rows <= store.backend.rows_scanned <= 2.2 * rows
 
 
+def test_overlapping_ranges_share_the_few_rows_that_they_have_missed(store):
+    revisions = [put(store, b"%03d" % number) for number in range(0, 100, 10)]
+    received = [watch(store, b"%03d" % number, b"\0" if number % 2 else b"1", 1) for number in range(100)]
+
+    assert (sync(store), store.backend.rows_scanned) == (1, len(revisions))
+    assert received == [revisions[(number + 9) // 10 :] for number in range(100)]
+
+
 @pytest.mark.parametrize("end", [b"", b"b"])
 def test_a_watcher_near_the_head_does_not_wait_for_those_far_behind(store, end):
     for _ in range(20 * ROWS_PER_PASS):
