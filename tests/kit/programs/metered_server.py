@@ -29,7 +29,7 @@ SLICE_SIZES = {
     "server.api.v3.lease_lists": "MANY AT_ONCE",
     "server.api.v3.maintenance": "CHUNKS_PER_ITERATION",
     "server.storage.bolt.digest": "STEP_PAGES",
-    "server.storage.commit_job": "_STEP_APPENDS _SORTED_AT_ONCE",
+    "server.storage.commit_job": "_STEP_APPENDS _STEP_CHANGES _STEP_BRANCHES _SORTED_AT_ONCE",
     "server.storage.defrag": "STEP_LEAVES",
     "server.core.apply.long_writes": "KEYS_MIN AT_ONCE",
     "server.core.kv.sliced": "KEYS_AT_ONCE",
