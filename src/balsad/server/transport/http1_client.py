@@ -31,7 +31,8 @@ BODY_BYTES_MAX: Final = 100 << 20
 """Limit of a response's size: a lease may have many keys."""
 IDLE_S_MAX: Final = 4.8
 """Idle connections are dropped before members close them, which they do after five seconds."""
-IDLE_COUNT_MAX: Final = 8
+IDLE_COUNT_MAX: Final = 128
+"""A follower forwards each lease request on a connection of its own, and dialing costs more than the request."""
 KEEPALIVE_S: Final = 30
 STALL_S_MAX: Final = 300.0
 """Maximum time in which the receiver of a body reads nothing, as its disk may be slow."""

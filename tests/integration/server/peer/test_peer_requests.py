@@ -260,9 +260,11 @@ def test_live_connections_are_reused(run: Run, tmp_path: Path) -> None:
             for _ in range(3):
                 assert (await client.request("GET", url, "/version", timeout_s=TIMEOUT_S)).status == 200
             assert len(ours.listener.server.connections) == 1
-            together = [client.request("GET", url, "/version", timeout_s=TIMEOUT_S) for _ in range(5)]
-            await asyncio.gather(*together)
-            assert len(ours.listener.server.connections) == 5
+            used = set()
+            for _ in range(2):
+                await asyncio.gather(*(client.request("GET", url, "/version", timeout_s=TIMEOUT_S) for _ in range(40)))
+                used.update(ours.listener.server.connections)
+            assert len(used) == len(ours.listener.server.connections) == 40
             for connection in list(ours.listener.server.connections):
                 connection.close()
             assert (await client.request("GET", url, "/version", timeout_s=TIMEOUT_S)).status == 200
