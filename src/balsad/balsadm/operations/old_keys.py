@@ -31,7 +31,7 @@ from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, ba
 from balsad.balsadm.history.lease_check import LeaseCheck
 from balsad.balsadm.history.lease_rule import Holder, age_since
 from balsad.balsadm.history.live import TXN_OPS
-from balsad.balsadm.history.object_layout import EVENTS, VOLUMES, ObjectLayout
+from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.object_writer import ObjectWriter
@@ -197,9 +197,14 @@ class OldKeys:
             yield Finding(id="leases-stripped", remedy="", facts={"count": len(keys), "keys": name_keys(keys)})
 
     def _possible_locks(self, keys: Iterable[bytes]) -> list[bytes]:
-        """Those of the keys that are written, except Kubernetes' events."""
+        """Leave out what the rules for objects exclude, and what Kubernetes maintains itself, such as its events."""
         objects = self.objects
-        return [key for key in keys if not objects.leaves_out(key) and objects.layout.directory(key) != EVENTS]
+        return [key for key in keys if not objects.leaves_out(key) and not objects.layout.is_maintained(key)]
+
+    @property
+    def unnoticed(self) -> list[bytes]:
+        """The keys that are left out while their owners renew their leases."""
+        return self._possible_locks(self.leases.unnoticed)
 
     async def _planned_pages(self) -> AsyncIterator[Sequence[KeyWrite]]:
         if not isinstance(self._selection, PagedSelection):
@@ -258,7 +263,7 @@ class OldKeys:
             if keys:
                 facts = {"count": len(keys), "keys": name_keys(keys)}
                 findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
-        if keys := self.leases.unnoticed:
+        if keys := self.unnoticed:
             facts = {"count": len(keys), "keys": name_keys(keys)}
             findings.append(Finding(id="leases-unnoticed", remedy="", facts=facts))
         findings += stranded_findings(self.objects.layout, self.objects.stranded)

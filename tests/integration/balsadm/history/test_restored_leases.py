@@ -14,6 +14,7 @@ from tests.kit.hosts.recover_hosts import operated
 
 pytestmark = [pytest.mark.real, pytest.mark.slow, pytest.mark.long]
 HOUR_S = 3600
+EVENT = "/registry/events/shop/db.1"
 
 
 def test_a_restore_leaves_out_locks_that_have_changed_hands_or_run_out(tmp_path, monkeypatch):
@@ -61,7 +62,9 @@ def test_a_restore_ends_the_lease_of_a_former_leader_and_undoes_a_deleted_regist
         for name, lease in leases.items():
             client.kv.put(f"/services/{name}", "up", lease=lease)
             client.kv.put(f"/election/{name}", name, lease=lease)
+        client.kv.put(EVENT, "1", lease=leases["b"])  # events share leases, and have no holder
         save_snapshot(cluster[0].client_url, snapshot)
+        client.kv.put(EVENT, "2", lease=leases["c"])
         client.kv.delete("/election/a")
         client.kv.put("/election/a", "a", lease=leases["a"])
         client.kv.delete("/election/c")

@@ -62,10 +62,10 @@ def show_checks(context: Context, keys: OldKeys, source: Source) -> None:
     output.result.setdefault("changed_meanwhile", [])
     output.record(*keys.left_out)
     output.show(leases_report(keys.objects.layout, keys.expired, sorted(keys.leases.held), sorted(keys.leases.run_out)))
-    if keys.leases.unnoticed:
+    if keys.unnoticed:
         # With a key that has a new holder, the flag would take that too.
         retry = None if keys.leases.held else context.repeated("--restore-leases")
-        show_with_commands(context, unnoticed_report(keys.leases.unnoticed, retry))
+        show_with_commands(context, unnoticed_report(keys.unnoticed, retry))
     show_with_commands(context, objects_report(keys.objects, source))
     show_findings(context, keys.warnings)
 

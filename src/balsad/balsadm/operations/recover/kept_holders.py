@@ -40,7 +40,11 @@ from balsad.errors import RequestError
 T = TypeVar("T")
 HOLDERS: Final = "holders.json"
 _KUBERNETES: Final = ObjectLayout((ROOT,))
-"""Its events and the records of its API servers get a new lease with each write, and are no locks."""
+
+
+def may_be_lock(key: bytes) -> bool:
+    """False for Kubernetes' events and the records of its API servers, which get a new lease with each write."""
+    return not _KUBERNETES.is_maintained(key)
 
 
 class KeptKey(NamedTuple):
@@ -84,7 +88,7 @@ class KeptHolders:
 
     def compare(self, cluster: ClusterClient, new_cluster_id: str = "") -> HolderChanges | None:
         """None if the old cluster cannot be read."""
-        keys = [key for key in self.keys if not _KUBERNETES.is_maintained(key.key)]
+        keys = [key for key in self.keys if may_be_lock(key.key)]
 
         async def read(client: Client) -> HolderChanges | None:
             header = (await client.kv.get(keys[0].key, count_only=True, timeout=CALL_S)).header

@@ -18,7 +18,7 @@ from balsad.balsadm.history.file import reading
 from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.lease_rule import Holder, LeaseVerdict, age_since, judge_lease
 from balsad.balsadm.history.state import shown_key
-from balsad.balsadm.operations.recover.kept_holders import KeptHolders, KeptKey, ask_cluster, read_holders
+from balsad.balsadm.operations.recover.kept_holders import KeptHolders, KeptKey, ask_cluster, may_be_lock, read_holders
 from balsad.balsadm.output.report import Detail, Indented
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.texts import Note
@@ -66,7 +66,8 @@ class OldLeases:
             self._output.add_cost(Note("leases.holders-unknown", {}))
             verdicts = self._judge(old, {})
 
-        taken = {old.holders[key].lease for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER}
+        moved = (key for key, verdict in verdicts.items() if verdict is LeaseVerdict.OTHER_HOLDER)
+        taken = {old.holders[key].lease for key in moved if may_be_lock(key)}
         left_out: dict[str, list[bytes]] = {reason: [] for reason in (*_REASONS.values(), _WITH_LEASE)}
         kept = []
         for key, holder in sorted(old.holders.items()):
@@ -126,8 +127,8 @@ class OldLeases:
                 output.add_cost(*(Detail(Indented(Indented(shown_key(key)))) for key in keys))
 
     def _warn(self, text_id: str, keys: Sequence[bytes]) -> None:
-        if keys:
-            self._output.add_cost(Note(text_id, {"count": len(keys), "keys": name_keys(keys)}))
+        if locks := list(filter(may_be_lock, keys)):
+            self._output.add_cost(Note(text_id, {"count": len(locks), "keys": name_keys(locks)}))
 
 
 def _read_leases(db: str) -> _LeasedKeys:
