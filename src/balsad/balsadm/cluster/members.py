@@ -21,7 +21,7 @@ from balsad.client.client import Client
 from balsad.client.errors import is_passing
 from balsad.client.loops import sleep
 from balsad.client.messages import Member, MemberListResponse, StatusResponse
-from balsad.errors import AuthFailedError, RequestError, UserEmptyError
+from balsad.errors import AuthFailedError, AuthNotEnabledError, RequestError, UserEmptyError
 
 T = TypeVar("T")
 ALARMS: Final = {1: "NOSPACE", 2: "CORRUPT"}
@@ -414,6 +414,19 @@ async def _emptied_founders(client: Client, ids: Mapping[str, int], sizes: Mappi
             if _is_emptied_founder(*statuses):
                 emptied.append(pair[0])
     return emptied
+
+
+async def has_authentication(client: Client) -> bool | None:
+    """Whether it is enabled; None if no member says. etcd 3.4 has no request for that, but rejects a login."""
+    if client.channel.token:
+        return True
+    try:
+        await client.auth.authenticate("balsadm-probe", "-", timeout=PROBE_TIMEOUT_S)
+    except AuthNotEnabledError:
+        return False
+    except RequestError as error:
+        return True if isinstance(error, AuthFailedError) else None
+    return True
 
 
 async def alarms(client: Client) -> dict[int, str]:

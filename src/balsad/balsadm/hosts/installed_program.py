@@ -17,6 +17,7 @@ from balsad.balsadm.hosts.inspection import has_program_on_host, installed_relea
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
+from balsad.balsadm.hosts.supervisors.commands import release_in_start_command
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.output.reporter import Reporter
 
@@ -48,9 +49,14 @@ def check_installed_program(output: Reporter, host: MemberHost, running: str = "
     return installed
 
 
+def next_release(member: Installation) -> Release | None:
+    """The release with which a member starts, also through a `start` command; None if unknown. Raises Problem."""
+    return require_program(member) or (release_in_start_command(member.host) if member.host.start else None)
+
+
 def require_can_open(member: Installation, data_version: str) -> None:
     """Raises Problem if the member's program is missing, or too old for the data that it is about to get."""
-    host, installed = member.host, require_program(member)
+    host, installed = member.host, next_release(member)
     if installed is not None and not installed.balsad and installed.series < series_of(data_version):
         facts = {"member": host.name, "host": host.place, "found": installed.version}
         raise ProgramTooOld("program-too-old", code=REFUSED, version=series_name(series_of(data_version)), **facts)

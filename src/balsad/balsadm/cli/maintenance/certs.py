@@ -101,7 +101,7 @@ def install(context: Context) -> None:
 
 
 def _inspect(context: Context, cluster: ClusterClient) -> Inventory:
-    return take_inventory(inspect_members(context.session, cluster), context.session.connection)
+    return take_inventory(inspect_members(context.session, cluster, with_unstarted=True), context.session.connection)
 
 
 def _write_requests(context: Context, inventory: Inventory, directory: str, options: planning.RenewOptions) -> None:

@@ -71,6 +71,8 @@ def _down_variant(member: MemberFacts) -> dict[str, str]:
         return {"state": "crash-loop", "count": str(member.crashes)}
     if member.host.lacks_descriptors:
         return {"variant": "descriptors"}
+    if member.host.waits_without_data:
+        return {"variant": "empty", "path": member.host.data_dir}
     if member.health is Health.LAGGING and not member.responds:
         return {"variant": "starting"}
     if member.stranger is not None:  # another server responds at its address
@@ -117,7 +119,7 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
         return {"id": "data-wrong"}
     if member.health is Health.UNSTARTED and host.has_died_before_joining:
         return _exit_fields(host)
-    if host.lacks_log:
+    if host.lacks_log and host.data is not DataState.MISSING:
         return {"id": "log-missing"}
     if host.data in _DATA_TEXTS:
         return {"id": _DATA_TEXTS[host.data]}

@@ -12,9 +12,11 @@ from typing import Final
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
+from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey, describe_server
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.owner_records import record_owner, recorded_owner
+from balsad.balsadm.hosts.programs import release_of_service
 from balsad.balsadm.hosts.supervisors.interface import LOG_LINES, Scan, ServiceInstaller, Surveyor
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
 from balsad.balsadm.hosts.supervisors.static_pod.supervisor import KUBEADM_MANIFEST, StaticPodSupervisor
@@ -35,6 +37,8 @@ _CHANGES_USER: Final = re.compile(
     r"|systemctl|service|rc-service|supervisorctl|monit|sv|s6-svc|svc)(?![\w./-])"
 )
 """Programs that may run the server as another user."""
+_CHANGES_ROOT: Final = re.compile(r"(?<![\w.-])(docker|podman|nerdctl|chroot|bwrap|nsenter)(?![\w./-])")
+_PROGRAM: Final = re.compile(r"(?<!\S)(/[\w./+-]*/(?:etcd|balsad))[ \t]+[-\\]")
 _FLAG: Final = re.compile(r"--([a-z-]+-(?:file|urls))[= ]+([^\s\"'\\]+)")
 
 
@@ -63,6 +67,16 @@ def read_start_command(host: MemberHost) -> EtcdServer | None:
     arguments = ("etcd", f"--name={host.name}", *(f"--{name}={value}" for name, value in flags.items()))
     server = describe_server(MemberSettings(arguments=arguments), source=host.start)
     return replace(server, data_dir=host.data_dir, settings=None)
+
+
+def release_in_start_command(host: MemberHost) -> Release | None:
+    """The release of the server that the start command or its script runs, if it names exactly one by its path."""
+    text = _start_text(host)
+    if _CHANGES_ROOT.search(text):  # the path is not this host's
+        return None
+    if len(programs := set(_PROGRAM.findall(text))) == 1:
+        return release_of_service(machine_of(host), programs.pop())
+    return Release(version="", balsad="-") if re.search(r" -m balsad\s", text) else None
 
 
 class CommandSupervisor(ShellSupervisor):

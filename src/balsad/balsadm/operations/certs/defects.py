@@ -138,6 +138,9 @@ def leaf_defects(
     rejecting = [str(ca) for ca in inventory.verifiers_of(file) if not pem.is_trusted(chain, ca.certificates)]
     if rejecting:
         facts = {"files": ", ".join(rejecting), "state": "installed" if leaf in file.certificates else "new"}
+        if leaf in file.certificates and 2 * len(rejecting) < len(inventory.verifiers_of(file)):  # most trust it
+            yield Finding(id="cert-untrusted", severity="error", about=about, remedy="", facts=facts | {"state": "few"})
+            return
         yield Finding(id="cert-untrusted", severity="error", about=about, remedy=_REQUEST, facts=facts)
 
 

@@ -151,6 +151,25 @@ def read_certificates(machine: Machine, path: str) -> tuple[x509.Certificate, ..
     return pem.parse(pki.read_pem(machine, path))
 
 
+def read_peer_files(member: Installation) -> list[CertificateFile]:
+    """The certificates that a member presents to its peers, and the CAs for theirs; none if they are unknown."""
+    if member.server is None:
+        return []
+    uses = [(path, use) for path, use in _member_uses(member) if Trust.PEERS in (use.trust, _VERIFIED_BY.get(use.role))]
+    try:
+        return _read_all(machine_of(member.host).without_data(), uses)
+    except Problem:
+        return []
+
+
+def rejects(bundle: CertificateFile, leaf: CertificateFile) -> bool:
+    """Whether the first is a CA file that is known not to verify the second."""
+    is_comparable = Role.CA in bundle.roles and bool(leaf.key_path and leaf.certificates and bundle.certificates)
+    if not is_comparable or any(map(pem.has_obsolete_signature, leaf.certificates)):  # only an old etcd can check those
+        return False
+    return not pem.is_trusted(leaf.certificates, bundle.certificates)
+
+
 def _member_files(member: Installation) -> list[CertificateFile]:
     if member.server is None:
         raise member.problem or Problem("no-server", member=member.name, host=member.host.place)

@@ -86,7 +86,11 @@ def is_root(certificate: x509.Certificate) -> bool:
     """Whether it is self-signed. Go does not check a root's own signature, so it may use a hash that is obsolete."""
     if certificate.subject != certificate.issuer:
         return False
-    return certificate.signature_algorithm_oid in _OBSOLETE or is_issued_by(certificate, certificate)
+    return has_obsolete_signature(certificate) or is_issued_by(certificate, certificate)
+
+
+def has_obsolete_signature(certificate: x509.Certificate) -> bool:
+    return certificate.signature_algorithm_oid in _OBSOLETE
 
 
 def issuer_of(certificate: x509.Certificate, candidates: Iterable[x509.Certificate]) -> x509.Certificate | None:

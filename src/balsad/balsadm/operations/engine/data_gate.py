@@ -4,6 +4,7 @@
     contained in the data that survives              they are moved aside
     beyond it, as the confirmed plan announced       they are moved aside
     of a learner that the operation added, removed   they are moved aside
+    of a server that has never had a leader          they are moved aside
     anything else                                    nothing is moved; resuming shows the loss and asks again
 
 It runs inside the step, and so also after an interruption. The host checks once more, immediately before the move,
@@ -189,10 +190,16 @@ class DataGate:
 
     def set_aside_learner(self, host: MemberHost, member_id: int | None, reason: Retirement) -> None:
         """Stop a removed learner and move its data aside. It has only what the leader sent. Other data is refused."""
+        self._set_aside_if(host, lambda position: position.member_id == member_id)
 
+    def set_aside_failed_start(self, host: MemberHost) -> None:
+        """Stop a server that has never served, and move its files aside. Other data is refused."""
+        self._set_aside_if(host, lambda position: position.has_never_served or not position.has_files)
+
+    def _set_aside_if(self, host: MemberHost, is_expendable: Callable[[DataPosition], bool]) -> None:
         def read_own() -> DataPosition:
             (position,) = read_positions([host])
-            if position.member_id != member_id:
+            if not is_expendable(position):
                 raise Problem("host-has-other-data", member=host.name, path=host.data_dir, host=host.place)
             return position
 
@@ -259,7 +266,7 @@ class DataGate:
         elif not kept.is_complete(positions):
             without_log = _without_log(kept.witnesses(positions), hosts)
             unexamined = [*displacement.absent, *(log.name for log in unread), *without_log]
-        damaged = tuple(position.name for position in unread if position.fingerprint)
+        damaged = tuple(position.name for position in unread if position.has_files)
         # Reading damaged files again settles no doubt about them.
         uncompared = [name for name in self._announced.uncompared if name not in names or name in damaged]
         uncompared += [
@@ -293,7 +300,8 @@ class DataGate:
 
     def _serving(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[DataPosition]:
         """The members of clusters of which a majority runs. They may serve clients that this machine does not see."""
-        pids = on_all(hosts, lambda host: supervisor_of(host).pid())
+        joining = {position.name for position in positions if position.is_leftover}  # it serves only with a WAL
+        pids = on_all(hosts, lambda host: "" if host.name in joining else supervisor_of(host).pid())
         if not any(pids) and all(supervisor_of(host).starts_stored_settings for host in hosts):
             return []
         urls = [*self._cluster.client.endpoints, *(url for host in hosts for url in host.client_urls)]

@@ -8,10 +8,13 @@ from typing import Final
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient, WaitExpired
+from balsad.balsadm.cluster.members import has_authentication
 from balsad.balsadm.hosts.data_transfer import data_bytes
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.same_keys import require_leader_revision
+from balsad.balsadm.operations.engine.snapshot_defects import rejects_tokens
 
 _EMPTY_BYTES: Final = 128 << 20
 """A member that has received nothing has up to two preallocated WAL segments."""
@@ -35,6 +38,20 @@ def await_data(
         else:
             require_leader_revision(cluster, member_id, host.name)
             return
+
+
+def restart_for_logins(
+    cluster: ClusterClient, pass_gate: Callable[[Disruption], object], host: MemberHost, member_id: int
+) -> bool:
+    """Restart a member that has just got its data, if its release needs that to accept tokens. Raises Problem."""
+    member = cluster.caught_up(member_id, host.name)
+    assert member.status is not None
+    if not rejects_tokens(member.status.version) or cluster.run(has_authentication(cluster.client)) is False:
+        return False
+    pass_gate(Disruption(name=host.name, member_id=member_id))
+    cluster.disconnect()
+    supervisor_of(host).restart()
+    return True
 
 
 def free_replayed_history(

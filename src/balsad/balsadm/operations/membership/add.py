@@ -35,9 +35,10 @@ from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
-from balsad.balsadm.operations.engine.joining import free_replayed_history
+from balsad.balsadm.operations.engine.joining import free_replayed_history, restart_for_logins
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
+from balsad.balsadm.operations.engine.snapshot_defects import refuse_dropped_writes
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import (
@@ -119,6 +120,7 @@ def plan_add(
             output.add_note("membership.former-member", member=request.name, host=problem.host.place)
             problem.suggest(command)
         raise
+    refuse_dropped_writes(cluster, installation.host, running)
     db_bytes = max(member.status.dbSize for member in members if member.status is not None)
     HostWork(installation.host, journal.stamp).require_space(db_bytes)
     report_installation(output, installation)
@@ -251,6 +253,8 @@ class AddMember(MembershipChange[AddPlan]):
 
     def _install(self) -> None:
         try:
+            if self.plan.installation.has_failed_start:
+                self.runtime.data_gate.set_aside_failed_start(self.plan.installation.host)
             install(self.plan.installation, self.journal)
         except Problem as problem:
             if isinstance(problem, HostUnreachable):
@@ -284,6 +288,8 @@ class AddMember(MembershipChange[AddPlan]):
             with supervisor.unlimited_start():
                 supervisor.start()
                 self._await_caught_up()
+                if restart_for_logins(self.cluster, self.runtime.pass_gate, supervisor.host, self.plan.member_id):
+                    self._await_caught_up()
 
     def _require_listed(self) -> None:
         if not self.cluster.until("members", lambda: self._find() is not None):

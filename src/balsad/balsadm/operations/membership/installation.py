@@ -37,6 +37,7 @@ from balsad.balsadm.operations.engine.steps import Step
 from balsad.balsadm.operations.membership import addresses, certificates, program
 from balsad.balsadm.operations.membership.certificates import CertificateOrder, NewUrls
 from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.survey.member_files.positions import read_positions
 
 _BOOTSTRAP_ONLY: Final = ("force-new-cluster", "discovery", "discovery-srv", "discovery-token", "discovery-endpoints")
 _OWN_FILES: Final = ("cert-file", "key-file", "peer-cert-file", "peer-key-file")
@@ -55,6 +56,8 @@ class InstallPlan:
     orders: tuple[CertificateOrder, ...] = ()
     replaced: tuple[str, ...] = ()
     """The files that the host already has, and that will be overwritten."""
+    has_failed_start: bool = False
+    """Whether the host's unit has been started, and has never served. It may be restarting in a loop."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -97,7 +100,7 @@ def require_unshared(host: MemberHost, paths: Sequence[str]) -> None:
 def plan_installation(
     new: NewMember, model: MemberHost, inventory: Inventory, ca_keys: Sequence[KeyFile], journal: Journal
 ) -> InstallPlan:
-    """Changes nothing on any host."""
+    """Changes nothing on any host. With `has_failed_start`, the operation must stop that unit and move its files."""
     if model.name in inventory.failures:
         raise inventory.failures[model.name]
     settings, machine = _model_settings(model), new.machine
@@ -125,12 +128,15 @@ def plan_installation(
         uses_sudo=model.uses_sudo,
         quota_bytes=model.quota_bytes,
     )
-    require_vacant(host)
-    addresses.require_free(machine, addresses.listen_urls({**values, **changes}))
+    failed = _find_failed_start(host)
+    require_vacant(host, ignored=failed)
+    own_urls = [url for server in failed for url in addresses.listen_urls(server.flags)]
+    addresses.require_free(machine, addresses.listen_urls({**values, **changes}), own_urls)
     installation = InstallPlan(
         host=host,
         model=model,
         settings=changes,
+        has_failed_start=bool(failed),
         copies_program=_plan_program(settings, model, host, journal),
         ca_files=_plan_ca_files(inventory, model, machine),
         orders=tuple(_plan_certificates(inventory, model, host, new, names, values, ca_keys)),
@@ -153,6 +159,8 @@ def report_installation(output: Reporter, installation: InstallPlan) -> None:
     """Warn about replaced files, and about a host without an address in the model's client network."""
     host, model = installation.host, installation.model
     report_replaced(output, host, installation.replaced)
+    if installation.has_failed_start:
+        output.find("failed-start-replaced", severity="info", about=host.name, host=host.place)
     if addresses.other_hosts(machine_of(model), model.client_urls, model.peer_urls) and not addresses.other_hosts(
         machine_of(host), host.client_urls, host.peer_urls
     ):
@@ -189,14 +197,26 @@ class HostOccupied(Problem):
         self.server = server
 
 
-def require_vacant(host: MemberHost) -> None:
+def _find_failed_start(host: MemberHost) -> list[EtcdServer]:
+    """Return the unit that the new member replaces, and its process, if their files show that it has never served."""
+    servers = [server for server in survey_host(host).servers if installer_of(host).is_service_of(server)]
+    places = [replace(host, data_dir=server.data_dir, wal_dir=server.wal_dir) for server in servers if server.data_dir]
+    is_failed = len(places) == len(servers) and all(position.has_never_served for position in read_positions(places))
+    return servers if is_failed else []
+
+
+def require_vacant(host: MemberHost, ignored: Sequence[EtcdServer] = ()) -> None:
     """Refuse a host without systemd, and one where the new member would displace another server or its data."""
     machine, survey = machine_of(host), survey_host(host)
     installer = installer_of(host)
     installer.require_usable(survey)
     ports = {urlsplit(url).port for url in (*host.peer_urls, *host.client_urls)}
-    paths = [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
+    ignored_places = [(server.data_dir.rstrip("/"), server.wal_dir) for server in ignored]
+    is_blank = (host.data_dir, host.wal_dir) in ignored_places or read_positions([host])[0].is_leftover
+    paths = [] if is_blank else [f"{host.data_dir}/member", *filter(None, [host.wal_dir])]
     for server in survey.servers:
+        if ignored and installer.is_service_of(server):
+            continue
         is_replaced = installer.is_service_of(server) or server.data_dir.rstrip("/") == host.data_dir
         has_port = any(urlsplit(url).port in ports for url in (*server.peer_urls, *server.endpoints))
         if server.pid and (is_replaced or has_port):

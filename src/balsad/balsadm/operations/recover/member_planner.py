@@ -27,14 +27,16 @@ from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import defined_peer_url, supervisor_of
 from balsad.balsadm.hosts.inspection import host_for_script, reinspect
-from balsad.balsadm.hosts.installed_program import require_not_newer
+from balsad.balsadm.hosts.installed_program import next_release, require_not_newer
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
+from balsad.balsadm.operations.engine.snapshot_defects import refuse_dropped_writes
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
 from balsad.balsadm.operations.recover.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.recover.member_plan import NOT_LISTED, MemberPlan, reinstall_commands
@@ -106,7 +108,7 @@ class MemberPlanner:
             plan = self._with_rebuild(plan)
             self._require_disk_space(plan)
             self._require_established_program(plan)
-            self._require_route_to_peers(host)
+            self._require_acceptance_by_peers(host)
         report_finalizing(self._output, self._cluster, old, others)
         return plan
 
@@ -206,8 +208,12 @@ class MemberPlanner:
     def _require_established_program(self, plan: MemberPlan) -> None:
         """Refuse a program that is newer than the cluster's: the repair would be an upgrade without any checks."""
         versions = [peer.status.version for peer in self._members if peer.is_alive and peer.status is not None]
+        member = reinspect(plan.host)
+        release = next_release(member)
+        for version in versions if release is None else [release.version]:
+            refuse_dropped_writes(self._cluster, plan.host, version)
         try:
-            require_not_newer(reinspect(plan.host), [*versions, plan.upgraded_to])
+            require_not_newer(member, [*versions, plan.upgraded_to])
         except ProgramTooNew as problem:
             if commands := reinstall_commands(plan):
                 problem.suggest(commands[0])
@@ -215,10 +221,13 @@ class MemberPlanner:
                 self._output.add_note("member.reinstall", name=plan.member, command=line)
             raise
 
-    def _require_route_to_peers(self, host: MemberHost) -> None:
-        """Refuse a member that no healthy member can connect to: it would never get their data."""
-        if not can_test_connections(host):
+    def _require_acceptance_by_peers(self, host: MemberHost) -> None:
+        """Refuse a member that the healthy ones do not trust or cannot connect to: it would never get their data."""
+        is_testable = can_test_connections(host)
+        if host.pod or not (is_testable or host.peer_urls[0].startswith("https")):
             return
         peers = [known_member(other) for other in self.others if other.is_healthy]
         peer_hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)
-        refuse_isolated(host, peer_hosts)
+        require_mutual_trust([host, *peer_hosts], [host.name])
+        if is_testable:
+            refuse_isolated(host, peer_hosts)

@@ -35,7 +35,11 @@ from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.control_planes import advice_before_restore
 from balsad.balsadm.operations.recover.db_metadata import revision_of
-from balsad.balsadm.operations.recover.first_member import first_of_restore, with_route_of_survivor
+from balsad.balsadm.operations.recover.first_member import (
+    first_of_restore,
+    report_raised_version,
+    with_route_of_survivor,
+)
 from balsad.balsadm.operations.recover.old_cluster import refuse_forgotten_members
 from balsad.balsadm.operations.recover.old_leases import OldLeases
 from balsad.balsadm.operations.recover.outage_gate import refuse_serving, unasked_urls
@@ -166,6 +170,7 @@ class RebuildPlanner:
         if report.may_advise_start(plan, verified) and self.services.is_start_enough():
             report.advise_start(verified)
         plan = self._with_survivor_data(plan, verified)
+        report_raised_version(self.output, plan)
         if plan.lacks_root:
             self.output.find("root-lacking", severity="info")
         return plan

@@ -37,7 +37,7 @@ from balsad.balsadm.hosts.host_script import archive_name, script_name
 from balsad.balsadm.operations.engine.data_gate import LOST_WRITES, Displacement, rules_out_loss
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
-from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history
+from balsad.balsadm.operations.engine.joining import await_data, free_replayed_history, restart_for_logins
 from balsad.balsadm.operations.engine.removal import remove_member
 from balsad.balsadm.operations.engine.steps import Operation, Outcome, Removal, Step
 from balsad.balsadm.operations.engine.work_files import is_whole_archive
@@ -240,14 +240,22 @@ class ReplaceMember(Operation[MemberPlan]):
         self.runtime.data_gate.set_aside(displacement, {self.plan.host.name: self._archive})
         supervisor_of(self.plan.host).start()
 
+    def _await_data(self) -> None:
+        """Wait until the new member has the data, and accepts logins."""
+        plan = self.plan
+        await_data(self.cluster, plan.host, plan.new_id)
+        if restart_for_logins(self.cluster, self.runtime.pass_gate, plan.host, plan.new_id):
+            await_data(self.cluster, plan.host, plan.new_id)
+
     def _promote(self) -> None:
         """Make the learner a voter once it has the data."""
-        await_data(self.cluster, self.plan.host, self.plan.new_id)
+        self._await_data()
         promote_learner(self.cluster, self.plan.new_id, self.plan.member)
 
     def _await_and_clean_up(self) -> None:
         """Wait until the new member has caught up, and clean up after the repair. The goal compares its keys."""
-        await_data(self.cluster, self.plan.host, self.plan.new_id)
+        if self.plan.was_listed:  # otherwise PROMOTE has waited
+            self._await_data()
         free_replayed_history(self.cluster, self.runtime.pass_gate, self.plan.new_id, self.plan.member)
         # The corrupt member is gone; etcd keeps its alarm, and refuses every write until it is cleared. etcd 3.5
         # records no member ID in it. Where another member is corrupt as well, the next check raises it again.

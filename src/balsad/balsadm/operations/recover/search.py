@@ -48,8 +48,7 @@ def refuse_newer_elsewhere(
             reason = output.text.reason(log.id, log.facts)
             _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", reason)
             continue
-        has_files = bool(log.fingerprint)
-        if has_files and not log.has_log:
+        if log.has_files and not log.has_log:
             _warn_unread(output, former.name, f"{former.place}:{former.data_dir}", log.reason)
         elif log.cluster_id != chosen.cluster_id:
             continue

@@ -81,7 +81,7 @@ class V2Comparison:
 
         Files that are missing or in use yield none. The data gate asks again once their member has stopped.
         """
-        if not position.fingerprint:
+        if not position.has_files:
             return V2State()
         key = (host.name, position.fingerprint)
         if key not in self._states:

@@ -34,7 +34,7 @@ def _read_member(context: SearchContext, member: MemberFacts) -> ReadCopy | None
     host = context.installations[member.name].host
     with context.skipping(member.name):
         position = member.host.position or read_positions([host])[0]
-        if not position.fingerprint:  # it has no files
+        if not position.has_files:
             return None
         read = reading.of_server(CopyKind.MEMBER, host, position)
         copy = replace(

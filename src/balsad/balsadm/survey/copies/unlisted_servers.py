@@ -58,7 +58,7 @@ def read_lead(context: SearchContext, lead: Installation, peers: set[str]) -> Le
         (position,) = read_positions([host])
         if _is_of_this_cluster(context.facts, peers, lead, position):
             return _read_former_member(context.facts, lead, position)
-        if position.fingerprint and not position.has_log:  # it has files, but only a log would show their cluster
+        if position.has_files and not position.has_log:  # only a log would show their cluster
             context.report_omission(label, position.reason)
         elif position.has_writes:
             context.report_omission(label, context.sources.output.text("copy.foreign"))

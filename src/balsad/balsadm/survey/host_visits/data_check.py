@@ -12,6 +12,7 @@ read the files (`depth.is_thorough`). The result is `HostEvidence.data`:
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -85,6 +86,8 @@ class DataCheck:
     def check_running(self, evidence: HostEvidence, member: MemberFacts, host: MemberHost) -> HostEvidence:
         """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
         is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)  # its API already shows wrong data
+        if member.health is Health.HUNG and not host.pod:
+            evidence = replace(evidence, waits_without_data=_presence(host) is DataState.MISSING)
         if is_explained or not self.depth.is_thorough or host.pod:
             return evidence
         try:
@@ -156,8 +159,8 @@ class DataCheck:
             log_index=position.index or None,
             has_served=any(listed.id == owner_id and listed.client_urls for listed in position.members),
         )
-        if not position.fingerprint:  # it has no files
-            return replace(evidence, data=DataState.MISSING)
+        if not position.has_files:
+            return replace(evidence, data=DataState.MISSING, lacks_log=position.is_leftover)
 
         # The owner comes first: a copy of a running member's directory is often damaged too.
         expected = ServerId(self.cluster_id, int(member.id, 16))
@@ -188,4 +191,9 @@ class DataCheck:
 
 
 def _presence(host: MemberHost) -> DataState:
-    return DataState.PRESENT if placement.fingerprint(host) else DataState.MISSING
+    """Test whether there is data. Only a db file without a WAL is opened, because it may be blank."""
+    files = placement.fingerprint(host)
+    if placement.lacks_log(files):
+        with suppress(Problem, OSError):
+            return DataState.PRESENT if read_positions([host])[0].has_files else DataState.MISSING
+    return DataState.PRESENT if files else DataState.MISSING

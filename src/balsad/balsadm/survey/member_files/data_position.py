@@ -77,10 +77,25 @@ class DataPosition:
     # ---- about the files
     fingerprint: str = ""
     """Changes with every write to the files; empty if there are none."""
+    is_leftover: bool = False
+    """Whether its only file is a db that has applied nothing, as each failed start leaves one. That is no data."""
     in_use_on: str = ""
     """The address of the running pod that uses its files; empty if they were read. Only a pod's can be in use."""
 
     closed_at = property(lambda self: self.in_use_on)  # an alias, for compatibility
+
+    @property
+    def has_files(self) -> bool:
+        """Whether it has any that may hold data, readable or not."""
+        return bool(self.fingerprint) and not self.is_leftover
+
+    @property
+    def has_never_served(self) -> bool:
+        """Whether its files show that it has been started, but has never had a leader or a key."""
+        if not self.has_log or self.has_applied_writes:
+            return self.is_leftover
+        # The first members are entries of term 1. A restored member's log begins with a snapshot instead.
+        return self.term <= 1 and not self.begins and self.db_index <= self.index
 
     @property
     def has_log(self) -> bool:

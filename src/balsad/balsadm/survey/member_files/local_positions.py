@@ -66,6 +66,11 @@ class DbState:
     reason: str = ""
     """Why the file cannot be read, or only in part; empty if it is intact or missing."""
 
+    @property
+    def is_blank(self) -> bool:
+        """Whether it is as etcd creates it: without a key, a member or an applied entry."""
+        return not self.reason and self.revision <= 1 and not self.stored.index and not self.stored.members
+
     def position(self, name: str) -> DataPosition:
         """Return the position that the db file has alone."""
         return DataPosition(

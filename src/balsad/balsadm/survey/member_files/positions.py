@@ -121,6 +121,8 @@ def _read_host(host: MemberHost, directory: str, *, whole_log: bool) -> DataPosi
         with tempfile.TemporaryDirectory(dir=directory) as copy:
             position = fetch_recent_log(host, db, copy)
     position = replace(position or _with_log(host, db, directory), fingerprint=fingerprint)
+    if placement.lacks_log(fingerprint) and db.is_blank:
+        position = DataPosition(name=host.name, reason=position.reason, fingerprint=fingerprint, is_leftover=True)
     if position.begins and not all(member.own_name for member in position.members):
         published = read_published(host, position.members, directory)
         position = replace(position, members=with_published(position.members, published))

@@ -10,6 +10,7 @@ Each operation calls the steps that it needs. None of them changes a host.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
@@ -25,18 +26,27 @@ from balsad.balsadm.output.report import Detail
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster import Roster, take_roster
+from balsad.balsadm.survey.member_search.roster_evidence import is_among
 from balsad.balsadm.texts import Note
 
 # ---- 1. which members?
 
 
-def list_members(session: ClusterSession, cluster: ClusterClient) -> Sequence[KnownMember]:
-    """List the members that have started at least once; without any data, those in the settings. Raises Problem."""
+def list_members(
+    session: ClusterSession, cluster: ClusterClient, *, with_unstarted: bool = False
+) -> Sequence[KnownMember]:
+    """List the members that have started at least once; without any data, those in the settings. Raises Problem.
+
+    `with_unstarted` adds those that have not joined yet, each named by its ID.
+    """
     roster = take_roster(session, cluster)  # from the API or, failing that, from the members' files
     if response := newest(roster.responses, roster.membership.cluster_id):
         session.check_cluster(response.cluster_id)  # raises if the cluster file has another ID
     if roster.membership.members:
-        return [*roster.membership.members, *_possible_members(roster)]
+        members = [*roster.membership.members, *_possible_members(roster)]
+        listed = (*roster.unstarted, *(response.members if response else ())) if with_unstarted else ()
+        unstarted = {member.id: member for member in listed if not member.name and not is_among(member, members)}
+        return [*members, *(replace(member, name=member.id) for member in unstarted.values())]
     if configured := configured_members(session):
         return configured
     raise Problem("members-not-found", endpoints=", ".join(session.connection.endpoints))
@@ -64,9 +74,12 @@ def select_member(members: Sequence[MemberStatus], name: str) -> MemberStatus:
 # ---- 2. on which hosts?
 
 
-def inspect_members(session: ClusterSession, cluster: ClusterClient) -> list[Installation]:
+def inspect_members(
+    session: ClusterSession, cluster: ClusterClient, *, with_unstarted: bool = False
+) -> list[Installation]:
     """Ask the host of every member. Raises Problem if the members cannot be determined."""
-    return on_all(list_members(session, cluster), lambda member: inspect_member(session, member))
+    members = list_members(session, cluster, with_unstarted=with_unstarted)
+    return on_all(members, lambda member: inspect_member(session, member))
 
 
 def inspect_member(session: ClusterSession, member: KnownMember, *, ssh: str | None = None) -> Installation:

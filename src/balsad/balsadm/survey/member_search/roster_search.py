@@ -288,8 +288,7 @@ def salvage_member_list(directories: Sequence[FoundData]) -> Membership:
         if data.position.members:  # only its log is damaged
             return Membership(members=only_named(data.position.members))
     for data in directories:
-        has_files = bool(data.position.fingerprint)
-        if has_files and (members := _salvage_members(data.host)):
+        if data.position.has_files and (members := _salvage_members(data.host)):
             return Membership(members=members, source=data.host.name)
     return Membership()
 

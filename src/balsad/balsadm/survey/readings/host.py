@@ -186,6 +186,8 @@ class HostEvidence:
     """The mark that a repair has left on its data, because the verification of its keys has failed."""
     lacks_log: bool = False
     """Whether its WAL is absent, rather than unreadable."""
+    waits_without_data: bool = False
+    """Whether its process serves no port, and has no data yet. It is still asking its peers who the members are."""
     has_served: bool = False
     """Whether its data says that it has published its name, which a member does when it first serves."""
     data_of: str = ""
@@ -210,13 +212,7 @@ class HostEvidence:
     @property
     def has_only_bootstrap_data(self) -> bool:
         """Whether its files show that it has been started, but has never had a leader or a key."""
-        position = self.position
-        if position is None or position.has_applied_writes:
-            return False
-        if not position.has_log:
-            return self.lacks_log and self.has_empty_store and not position.members
-        # The first members are entries of term 1. A restored member's log begins with a snapshot instead.
-        return position.term <= 1 and not position.begins and position.db_index <= position.index
+        return self.position is not None and self.position.has_never_served
 
     @property
     def has_died_before_joining(self) -> bool:

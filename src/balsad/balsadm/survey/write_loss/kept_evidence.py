@@ -102,7 +102,7 @@ def _precedes_rebuild(cluster: ClusterClient, members: Sequence[MemberStatus], p
 
 def _hides_history(position: DataPosition) -> bool:
     """Whether a file is damaged, and no other shows a write. etcd replaces a missing db file with an empty one."""
-    if position.has_log or position.has_applied_writes or not position.fingerprint:
+    if position.has_log or position.has_applied_writes or not position.has_files:
         return False
     return bool(position.db_reason) or not lacks_log(position.fingerprint)
 

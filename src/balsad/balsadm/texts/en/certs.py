@@ -54,6 +54,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cert-name-not-allowed": "{about} has the common name {name}, but {member} accepts only peers named {allowed}. Correct its setting peer-cert-allowed-cn, or issue a certificate with that name.",
     "finding.cert-untrusted": "The issuer of {about} is missing from these CA files: {files}",
     "finding.cert-untrusted.installed": "The issuer of {about} is missing from these CA files: {files}. ¶If they are right, put the previous certificate and key back, or request a new certificate from your CA:",
+    "finding.cert-untrusted.few": "Most CA files have the issuer of {about}, but these lack it: {files}. They may be from an earlier CA.",
     "finding.cert-usage": "The certificate of {about} lacks the extended key usage {usage}, which a {role} certificate needs.",
     "finding.cert-usage.gateway": "The server certificate of {about} lacks the extended key usage clientAuth. gRPC works, but if client certificates are required, etcd's JSON gateway (/v3/..., used by Patroni) returns 503.",
     "finding.cert-unverified": "{about} is not running, so its new certificates cannot be verified with a handshake. It uses them when it is started.",

@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.down.no-url": "{about} cannot be asked, because its client URL is unknown.",
     "finding.member-down.crash-loop": "{about:and} {about:is|are} in a crash loop (restarts: {count}).",
     "finding.member-down.hung": "{about} is hung: it accepts connections but does not respond. It may be frozen, blocked on its disk, or still loading or defragmenting its database.",
+    "finding.member-down.hung.empty": "{about} is running without data, and waits to join the cluster.",
     "finding.member-down.hung.descriptors": "{about} accepts no more client connections.",
     "finding.member-down.partitioned": "{about:and} {about:is|are} running but cannot exchange messages with the leader, so {about:it serves|they serve} no requests.",
     "finding.member-down.no-quorum": "{about:and} {about:is|are} running and waiting for a quorum.",

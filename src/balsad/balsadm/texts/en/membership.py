@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.address-not-applied": "{about} is running, but its settings do not use the peer URL {url}, or it accepts no connections there. It may fail at its next restart. Correct its listen and advertise URLs, then restart it.",
     "finding.address-unconfirmed": "Cannot confirm that {about} listens on {url}: {reason}. Check its listen and advertise URLs before its next restart.",
     "finding.file-replaced": "{path} already exists on {host} and will be replaced for {about}. The old version is kept as {path}.before-TIMESTAMP.",
+    "finding.failed-start-replaced": "The etcd on {host} has never served, and has no keys. It is stopped and set up again as {about}.",
     "rebuild.misconfigured": "{name} has its data again, but the recovery is incomplete until the members' settings are correct.",
     "problem.address-outdated": "{member} would start with the peer URL {old} instead of {url}, and balsadm cannot edit its settings ({source}). Nothing was changed. Change its listen and advertise URLs there, then run the command again.",
     "problem.flag-required": "--{flag} is required. Example: $ {example}",

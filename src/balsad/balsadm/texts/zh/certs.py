@@ -54,6 +54,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.cert-name-not-allowed": "{about} 的通用名称是 {name}，但 {member} 只接受名为 {allowed} 的对端。请更正它的 peer-cert-allowed-cn 配置，或签发带有该名称的证书。",
     "finding.cert-untrusted": "以下 CA 文件中没有 {about} 的签发者：{files}",
     "finding.cert-untrusted.installed": "以下 CA 文件中没有 {about} 的签发者：{files}。¶如果这些 CA 文件无误，请放回原来的证书和私钥，或向你的 CA 申请新证书：",
+    "finding.cert-untrusted.few": "多数 CA 文件包含 {about} 的签发者，但以下文件缺少它：{files}。它们可能来自先前的 CA。",
     "finding.cert-usage": "{about} 的证书缺少扩展密钥用途 {usage}，{role} 证书需要该用途。",
     "finding.cert-usage.gateway": "{about} 的服务端证书缺少扩展密钥用途 clientAuth。gRPC 可以工作，但在要求客户端证书时，etcd 的 JSON 网关（/v3/...，Patroni 使用）会返回 503。",
     "finding.cert-unverified": "{about} 未运行，无法通过握手验证其新证书。它启动后会使用新证书。",

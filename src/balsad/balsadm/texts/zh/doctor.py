@@ -83,6 +83,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.member-down.down.no-url": "无法询问 {about}，因为不知道它的客户端 URL。",
     "finding.member-down.crash-loop": "{about:and} 正在反复崩溃（已重启 {count} 次）。",
     "finding.member-down.hung": "{about} 已卡死：接受连接但不响应。可能是进程被冻结、磁盘阻塞，或仍在加载数据库、进行碎片整理。",
+    "finding.member-down.hung.empty": "{about} 正在运行但没有数据，在等待加入集群。",
     "finding.member-down.hung.descriptors": "{about} 不再接受客户端连接。",
     "finding.member-down.partitioned": "{about:and} 在运行，但无法与 leader 通信，因此不能处理请求。",
     "finding.member-down.no-quorum": "{about:and} 在运行，正在等待多数派。",

@@ -68,6 +68,7 @@ TEXTS: Final[dict[str, str]] = {
     "finding.address-not-applied": "{about} 正在运行，但其配置未使用 peer URL {url}，或该地址不接受连接。下次重启时它可能无法启动。请修正其监听和通告 URL，然后重启。",
     "finding.address-unconfirmed": "无法确认 {about} 是否监听 {url}：{reason}。请在下次重启前检查其监听和通告 URL。",
     "finding.file-replaced": "{host} 上已有 {path}，安装 {about} 时将替换它。旧版本保留为 {path}.before-TIMESTAMP。",
+    "finding.failed-start-replaced": "{host} 上的 etcd 从未提供过服务，也没有任何键。它将被停止，并重新配置为 {about}。",
     "rebuild.misconfigured": "{name} 的数据已恢复，但须先修正成员的配置，恢复才算完成。",
     "problem.address-outdated": "{member} 将以 peer URL {old} 而不是 {url} 启动，且 balsadm 无法修改其配置（{source}）。未做任何更改。请在该处修改监听和通告 URL，然后重新运行命令。",
     "problem.flag-required": "必须指定 --{flag}。示例：$ {example}",

@@ -1,0 +1,47 @@
+"""Refuses to give a member new data if it could not join, because it and its peers trust different CAs.
+
+It compares files, so no member needs to run. A file that cannot be read proves nothing, and is left to the start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from itertools import permutations
+
+from balsad.balsadm.base.next_command import NextCommand, balsadm
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
+
+
+def require_mutual_trust(
+    hosts: Sequence[MemberHost], joining: Collection[str], retry: NextCommand | None = None
+) -> None:
+    """Raises Problem unless each of the `joining` members and all others accept each other's peer certificates.
+
+    `retry` is the command of a rebuild, which can leave a member out.
+    """
+    hosts = [host for host in hosts if not host.pod and any(url.startswith("https") for url in host.peer_urls)]
+    if len(hosts) < 2:
+        return
+    # Imported late: a cluster without TLS does not need cryptography.
+    from balsad.balsadm.operations.certs.inventory import read_peer_files, rejects
+
+    names = [host.name for host in hosts]
+    files = dict(zip(names, on_all(hosts, lambda host: read_peer_files(reinspect(host))), strict=True))
+    conflicts = [
+        ({owner, verifier}, leaf, bundle)
+        for owner, verifier in permutations(names, 2)
+        for leaf in files[owner]
+        for bundle in files[verifier]
+        if rejects(bundle, leaf)
+    ]
+    # The member that differs from the rest is in the most conflicts.
+    name = max(joining, key=lambda name: sum(name in pair for pair, _, _ in conflicts))
+    for pair, leaf, bundle in conflicts:
+        if name in pair:
+            problem = Problem("peer-untrusted", code=REFUSED, member=name, file=str(leaf), ca_file=str(bundle))
+            others = ",".join(other for other in joining if other != name)
+            without_it = [] if retry is None else [retry.with_arguments(f"--only={others}")]
+            raise problem.suggest(balsadm("certs"), *without_it)
