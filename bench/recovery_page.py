@@ -21,6 +21,8 @@ LABELS: Final = {
     "member-outage": "`recover` alone, after a lost member",
     "quorum": "`recover quorum`",
     "quorum-outage": "`recover` alone, after a lost majority",
+    "quorum-rebooted": "`recover quorum`, with a rebooted survivor",
+    "quorum-outage-rebooted": "`recover` alone, with a rebooted survivor",
     "backup": "`backup run`",
 }
 

@@ -34,13 +34,20 @@ from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.judges import find, newest
 from tests.kit.processes import sandbox
 
-ROWS: Final = ("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage")
+_REBOOTED_ROWS: Final = ("quorum-rebooted", "quorum-outage-rebooted")
+"""The survivor's etcd has been started again without a quorum, as after a power cut, and answers no request."""
+ROWS: Final = (
+    *("backup", "member", "member-outage", "restore-backup", "restore-file", "quorum", "quorum-outage"),
+    *_REBOOTED_ROWS,
+)
 """In the order in which they run."""
 _RECOVER_ROWS: Final = {
     "member": ("member", 2, ("member", "m3")),
     "member-outage": ("member", 2, ()),
     "quorum": ("quorum", 1, ("quorum",)),
     "quorum-outage": ("quorum", 1, ()),
+    "quorum-rebooted": ("quorum", 1, ("quorum",)),
+    "quorum-outage-rebooted": ("quorum", 1, ()),
 }
 """The script's procedure, the number of members that keep their data, and the arguments of `balsadm recover`."""
 _MAIN: Final = "import sys; from balsad.balsadm.cli import main; sys.exit(main())"
@@ -58,7 +65,7 @@ class Benchmark:
         self._logged_bytes = logged_bytes
         self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
         self._work, self._target = site.directory / "operator", site.directory / "target"
-        self._has_backup = False
+        self._has_backup = self._reboots_survivor = False
         shutil.rmtree(self._target, ignore_errors=True)
         self._target.mkdir()
         self._restore_by_hand = self._by_hand(site.hosts, "restore", str(snapshot))
@@ -66,6 +73,7 @@ class Benchmark:
     def measure(self, row: str) -> tuple[Cost, Cost]:
         """By hand, and with balsadm."""
         hosts, target = self._site.hosts, f"--target={self._target}"
+        self._reboots_survivor = row in _REBOOTED_ROWS
         if row == "backup":
             self._has_backup = True
             return self._by_hand((), "backup"), self._with_balsadm((), "backup", "run", target)
@@ -115,6 +123,8 @@ class Benchmark:
         if len(lost) == 1:
             time.sleep(_CONNECTED_S)
         self._site.erase(lost)
+        if self._reboots_survivor and len(lost) < len(self._site.hosts):
+            self._site.reboot(self._site.hosts[0])
         if 0 < len(lost) < len(self._site.hosts):
             time.sleep(_NOTICED_S)
         # A read that waits at a survivor would delay its stop, so the lost members are asked first.

@@ -77,6 +77,10 @@ class Site:
         for host in hosts:
             host.run(f"systemctl kill -s KILL etcd; systemctl stop etcd; rm -rf {DATA_DIR}/*", timeout_s=600)
 
+    def reboot(self, host: SystemdHost) -> None:
+        """The member dies, and is started again on its data."""
+        host.run("systemctl kill -s KILL etcd; systemctl stop etcd; systemctl start --no-block etcd", timeout_s=600)
+
     def remove_leftovers(self) -> None:
         for host in self.hosts:
             host.run(f"rm -rf {DATA_DIR}/member.* {DATA_DIR}.old", timeout_s=600)

@@ -37,6 +37,7 @@ from tests.kit.processes.servers import (
     real_34,
 )
 from tests.kit.processes.variants import soak
+from tests.kit.real import etcd_351
 from tests.kit.waiting import wait_for_success, wait_until
 
 KINDS = ["mixed", *soak("balsad", "3.4", "3.5", "3.6", "3.7", release=False)]
@@ -59,6 +60,8 @@ def programs_of(kind: str) -> list[Program]:
     """The programs of the three members. Skips the test if one is missing."""
     if kind == "mixed":
         return [balsad(), newest("3.5"), balsad()]
+    if kind == "3.5.1":
+        return [Program("etcd 3.5.1", (etcd_351(),))] * 3
     if kind == "3.4":
         return [real_34()] * 3
     return [balsad() if kind == "balsad" else newest(kind)] * 3

@@ -25,7 +25,7 @@ def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     times = "| 66.0 (88.0) | 0.75x (0.50–1.50), tie | 90.0 (80.0) |"
     line = f"{times} 16.0 (12.0) | 300 (30) | 4.0 (0.0) | 9.9, 3.7.5 |"
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
-    assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 2
+    assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 4
     for path, tie in zip(READMES, ("tie", "持平"), strict=True):
         assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 5
         assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
 from balsad.balsadm.cluster.silent_addresses import NoResponseError
+from balsad.balsadm.cluster.snapshot_defects import rejects_tokens
 from balsad.balsadm.cluster.verdict import Contact, Probe, Progress, Read
 from balsad.base.load import PROBE_KEY
 from balsad.client.errors import is_passing
@@ -89,9 +90,21 @@ async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_
             # Counting the same process twice would overstate the number of members that can fail.
             error_text = f"member {header.member_id:x} responds at its address"
             return Probed(replace(probe, contact=Contact.FAILED, read=Read.NOT_TRIED), endpoint, error=error_text)
+        if single.channel.token and read is Read.SERVED and rejects_tokens(status.version):
+            probe = replace(probe, rejects_tokens=await _rejects_own_token(single, timeout_s))
         return Probed(_with_status(probe, status, occupant), endpoint, status)
     finally:
         await single.close()
+
+
+async def _rejects_own_token(client: Client, timeout_s: float) -> bool:
+    """Log in at one member, and use that token there."""
+    try:
+        await client.connect()
+        await client.kv.get(PROBE_KEY, count_only=True, timeout=timeout_s)
+    except RequestError as error:
+        return "invalid auth token" in f"{error.text} {error}"
+    return False
 
 
 def _with_status(probe: Probe, status: StatusResponse, occupant: Occupant) -> Probe:

@@ -128,6 +128,8 @@ class Probe:
     is_foreign: bool = False
     is_denied: bool = False
     """Whether it rejected our credentials when asked for its status."""
+    rejects_tokens: bool = False
+    """Whether it rejects even its own tokens. It still takes part in the cluster."""
     alarms: frozenset[tuple[int, str]] = frozenset()
     """The alarms that it knows of: member ID and NOSPACE or CORRUPT."""
     is_heard: bool | None = None

@@ -69,7 +69,8 @@ def commands() -> list[Command]:
                 "unread": [{"source": str, "about": str, "reason": str}],
                 "diagnoses": [
                     dict.fromkeys(("member", "host", "state", "log_line", "message_id", "log_command", "error"), str)
-                    | {"running": bool, "is_fatal": bool, "settings": [str], "setting_places": str}
+                    | dict.fromkeys(("running", "is_fatal", "is_from_peer"), bool)
+                    | {"settings": [str], "setting_places": str}
                 ],
             },
         ),

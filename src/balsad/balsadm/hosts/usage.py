@@ -31,6 +31,7 @@ _CLOCK_DRIFT_S: Final = 60
 _TICKS_PER_S: Final = 100
 _UNLIMITED_BYTES: Final = 1 << 60
 _KILL: Final = re.compile(r"\[ *(\d+)\.\d+\].*oom-kill:.*task_memcg=(.*),task=(.*),pid=")
+_CLEAN_EXIT: Final = re.compile(": (Deactivated successfully|Succeeded)")
 _SCRIPT: Final = load_script(__name__, "usage.sh")
 
 _Cgroup = Mapping[str, str]
@@ -136,7 +137,7 @@ def parse_usage(sections: Mapping[str, Mapping[str, str]], database: str, wal_di
         host_available=1024 * int(host.get("MemAvailable") or host.get("MemTotal") or 0),
         has_cgroup=bool(cpu_groups and memory_groups),
         uptime_s=round(max(0.0, float(text["uptime"].partition(" ")[0] or 0) - started_s)),
-        was_killed=bool(text["exits"]) or ("kills" in sections and _was_killed(text, memory_groups, name, started_s)),
+        was_killed="kills" in sections and _was_killed(text, memory_groups, name, started_s),
         snapshot_index=max((int(index, 16) for index in snapshots), default=0),
         volumes=tuple(_volumes(sections, text["volumes"], database, wal_dir)),
     )
@@ -193,7 +194,9 @@ def _memory_limits(groups: Sequence[_Cgroup]) -> Iterator[tuple[int, int]]:
 
 
 def _was_killed(text: Mapping[str, str], groups: Sequence[_Cgroup], name: str, started_s: float) -> bool:
-    """By the kernel log, or by the counter of a cgroup that has outlived the restart."""
+    """By the last end of its unit, by the kernel log, or by the counter of a cgroup that has outlived the restart."""
+    if text["exits"]:
+        return not _CLEAN_EXIT.search(text["exits"])
     if not groups:
         return False
     own, path = groups[0], groups[0]["path"]

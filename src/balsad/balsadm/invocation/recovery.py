@@ -19,6 +19,8 @@ from balsad.balsadm.base.liveness import Liveness
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, USAGE, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cluster import routes
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import alarms
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import CHECKS
@@ -38,6 +40,7 @@ from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
 from balsad.balsadm.operations.recover.control_planes import ControlPlanes
+from balsad.balsadm.operations.recover.outage_gate import HasQuorum
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.output.report import NextStep, Report
@@ -173,6 +176,13 @@ class Recovery:
     # ---- survey
 
     def _survey(self) -> tuple[Examination, Situation]:
+        report, situation = self._survey_once()
+        if self._has_returned(report):
+            with self.output.muted():
+                return self._survey_once()
+        return report, situation
+
+    def _survey_once(self) -> tuple[Examination, Situation]:
         answers = self.answers
         moved = {name: address for name, address in answers.addresses.items() if name not in answers.gone}
         checks = [*_CHECKS, *_ALSO_REPORTED]
@@ -204,6 +214,15 @@ class Recovery:
             if time.monotonic() >= deadline:
                 break
         return report, situation
+
+    def _has_returned(self, report: Examination) -> bool:
+        """Whether the cluster has regained its quorum while the survey was reading the hosts."""
+        facts = report.facts
+        running = [member for member in facts.voters if member.host.is_running and not member.is_foreign]
+        if facts.has_quorum or facts.rivals or not self.session.has_client:
+            return False
+        urls = [url for member in running for url in routes.member_urls(member.client_urls)[:1]]
+        return bool(ClusterClient(self.session.client, self.session.loop, self.session).serving(urls))
 
     def _check_answers(self, report: Examination) -> None:
         """A name that is no member may be that of one which an earlier run has removed."""
@@ -340,7 +359,8 @@ class Recovery:
             except Problem as problem:
                 if not self._may_plan_again(problem, action):
                     raise
-                self.output.show(Report(situation=[Note("recover.plan-outdated", {})]))
+                text_id = "recover.quorum-returned" if isinstance(problem, HasQuorum) else "recover.plan-outdated"
+                self.output.show(Report(situation=[Note(text_id, {})]))
                 self.outdated.add(action)
                 self.attempted.discard(action)
                 return
@@ -350,9 +370,9 @@ class Recovery:
         self._reconnect(report)
 
     def _may_plan_again(self, problem: Problem, action: Operate) -> bool:
-        """Kubernetes keeps restarting a failing pod, which may also join by itself once enough members serve."""
-        is_in_pods = self.session.connection.statefulset is not None
-        return is_in_pods and isinstance(problem, PlanChanged) and action not in self.outdated
+        """A member may have come back. Kubernetes keeps restarting a failing pod, which may also join by itself."""
+        has_pod_changed = self.session.connection.statefulset is not None and isinstance(problem, PlanChanged)
+        return (has_pod_changed or isinstance(problem, HasQuorum)) and action not in self.outdated
 
     def _require_login(self) -> None:
         """A member's certificate may be enough for the survey, and name no user who can take a snapshot."""
@@ -394,6 +414,7 @@ class Recovery:
     def _start(self, report: Examination, situation: Situation) -> None:
         hosts, hung = [report.visits[name].installation.host for name in situation.members], _hung(report, situation)
         texts = {host.name: "step.restart-hung" if host.name in hung else "step.start-stopped" for host in hosts}
+        texts |= {name: "step.restart-empty" for name in hung if report.visits[name].evidence.waits_without_data}
         plan = [self.context.text(texts[host.name], member=host.name, host=host.place) for host in hosts]
         self.dialog.announce_start(situation)
         self.context.confirm(plan)

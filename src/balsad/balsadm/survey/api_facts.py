@@ -101,7 +101,8 @@ def facts_from_probes(sources: Sources, members: Sequence[MemberStatus], depth: 
         facts = with_rivals(facts, session, asks_former=_should_ask_former_members(depth, members))
     if depth.is_thorough:
         facts = with_revision_gaps(facts, session, members)
-    if facts.missing_members or facts.rivals or facts.removed_here:
+    rejects_tokens = any(member.rejects_tokens for member in facts.members)
+    if facts.missing_members or facts.rivals or facts.removed_here or rejects_tokens:
         facts = replace(facts, state=LOWERED_STATES.get(health.state, health.state))
     return _with_replicas(sources, facts)
 

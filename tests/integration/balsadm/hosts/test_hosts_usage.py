@@ -51,6 +51,12 @@ def test_only_a_kill_of_the_previous_process_counts(at, cgroup, task, expected):
     assert parse(cgroup=CGROUP_V2, kills=line).usage.was_killed is expected
 
 
+def test_a_kill_before_a_clean_stop_does_not_count():
+    line = f"[  990.5] oom-kill:constraint=CONSTRAINT_MEMCG,task_memcg={POD}/cri-a.scope,task=etcd,pid=5,uid=0"
+
+    assert not parse(cgroup=CGROUP_V2, kills=line, exits="etcd.service: Deactivated successfully.").usage.was_killed
+
+
 def test_a_missing_ss_is_reported():
     report = parse(listing="sh: ss: not found", sockets="")
 

@@ -9,7 +9,7 @@ from balsad.balsadm.doctor.checks import diagnose
 from balsad.balsadm.invocation.launcher import wait_for_cause
 from balsad.balsadm.output.faults import without_time
 from balsad.balsadm.output.render import Renderer
-from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate
+from balsad.balsadm.survey.host_visits.logged_errors import is_about_client_certificate, with_logged_error
 from balsad.balsadm.survey.logs.log_ranking import find_repeated_stop
 from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diagnoses, with_log
 from balsad.balsadm.survey.readings.host import HostAccess, HostEvidence
@@ -150,3 +150,27 @@ def test_an_operation_waits_for_the_error_of_a_run_that_has_just_begun():
     logs = iter([[STARTING], [STARTING, IN_USE]])
 
     assert wait_for_cause(lambda: with_log(running, next(logs))).message_id == "address-in-use"
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "x509: certificate is valid for 10.0.0.31, 127.0.0.1, not 10.0.0.101",
+        'tls: "10.0.0.101" does not match any of DNSNames ["etcd01"]',
+    ],
+)
+@pytest.mark.parametrize(("count", "source"), [(3, ""), (40, "10.0.0.101")])
+def test_only_a_frequently_rejected_address_is_that_of_a_peer(error, count, source):
+    rejected = entry("warn", "rejected connection on peer endpoint", error=error)
+
+    found = diagnosis(STARTING, *[rejected] * count, running=True)
+
+    assert with_logged_error(HostEvidence(), found, {"10.0.0.31"}).rejected_source == source
+
+
+def test_a_kill_before_a_run_that_has_ended_cleanly_is_no_cause():
+    killed = ["Starting etcd.service...", "etcd.service: Failed with result 'oom-kill'."]
+    stopped = ["Starting etcd.service...", "etcd.service: Deactivated successfully."]
+
+    assert diagnosis(*stopped, *killed).message_id == "out-of-memory"
+    assert diagnosis(*killed, *stopped).message_id == ""

@@ -20,3 +20,14 @@ def test_a_loopback_endpoint_does_not_lead_to_a_host_that_is_gone(monkeypatch):
 
     assert next_leads(evidence, configured=(), visited=(), gone=("n2",)) == [own]
     assert next_leads(evidence, configured=(), visited=(own,), gone=("n2",)) == []
+
+
+def test_endpoints_that_accept_no_connection_are_visited_last(monkeypatch):
+    monkeypatch.setattr("balsad.balsadm.cluster.routes.is_unreachable", lambda url: "n2" in url)
+    urls = ("http://n1:2379", "http://n2:2379")
+    evidence = RosterEvidence(given_endpoints=urls, host_names=(), id_in_cluster_file="", saved_record=Membership())
+
+    first = next_leads(evidence, configured=(), visited=(), gone=())
+    second = next_leads(evidence, configured=(), visited=first, gone=())
+
+    assert [[lead.name for lead in leads] for leads in (first, second)] == [[urls[0]], [urls[1]]]

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
+from functools import partial
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import FAILED, USAGE, Unreachable, unknown
+from balsad.balsadm.base.problem import FAILED, USAGE, NoResponse, Problem, Unreachable, unknown
 from balsad.balsadm.cli.diagnosis.health_report import (
     around_deaths,
     fault_headline,
@@ -24,7 +26,7 @@ from balsad.balsadm.output.report import Faults, Headline, Indented, NextStep, R
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 from balsad.balsadm.survey.situations import situations
-from balsad.balsadm.survey.table.situation import Situation, SituationId
+from balsad.balsadm.survey.table.situation import RECOVER, Situation, SituationId
 from balsad.balsadm.texts import Note, Texts
 
 
@@ -37,7 +39,15 @@ def run(context: Context) -> None:
     if not connection.is_named and connection.detected is None:
         output.say("doctor.local" if connection.cluster is None else "doctor.default", name=connection.title)
     inspects_hosts = bool(ids) or not context.flags.on("skip-hosts")
-    report = examine(context, ids, inspects_hosts=inspects_hosts, root=context.flag("root") or "/")
+    try:
+        report = _examine_twice(context, inspects_hosts=inspects_hosts)
+    except Problem as problem:
+        if f"survey.{problem.id}" not in context.text or problem.code == USAGE:
+            raise
+        output.record_failure(problem)  # its own message advises this command
+        output.note(f"survey.{problem.id}", **problem.facts)
+        output.suggest([RECOVER.with_arguments("--dry-run")])
+        return
     situation = Situation(SituationId.UNEXPLAINED) if ids else situations(report.facts)[0]
     if not ids:
         output.result["situation"] = situation.id.value
@@ -72,6 +82,16 @@ def run(context: Context) -> None:
         output.code = FAILED if ids else 0  # a check that was asked for by name has not been observed to hold
     else:
         output.say("doctor.passed" if ids else "doctor.well", name=connection.label, count=len(ids or CHECKS))
+
+
+def _examine_twice(context: Context, *, inspects_hosts: bool) -> Examination:
+    """A member that dies during the checks makes one time out. A second survey then finds out why."""
+    run_checks = partial(
+        examine, context, context.args, inspects_hosts=inspects_hosts, root=context.flag("root") or "/"
+    )
+    with suppress(NoResponse):
+        return run_checks()
+    return run_checks()
 
 
 def needs_repair(findings: Sequence[Finding]) -> bool:

@@ -146,6 +146,8 @@ def _json(member: MemberStatus, facts: MemberFacts) -> dict[str, object]:
 
 
 def _health(member: MemberStatus, facts: MemberFacts) -> str:
+    if facts.host.waits_without_data:
+        return "empty"
     return "crash-loop" if facts.crashes else member.health.value
 
 

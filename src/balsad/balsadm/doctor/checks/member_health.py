@@ -56,6 +56,8 @@ def _why_down(member: MemberFacts) -> dict[str, object] | None:
     """Return the fields of a member's `member-down`; None if it has no fault, or one with another ID."""
     if member.host.skips_entries:  # its API looks healthy, but it applies no writes
         return {"state": "skipping", "reason": ""}
+    if member.rejects_tokens:
+        return {"state": "tokens", "reason": "", "version": member.version}
     is_catching_up = member.is_learner and member.health is Health.LAGGING
     if member.health is Health.HEALTHY or is_catching_up:
         return None
@@ -134,7 +136,7 @@ def _cause_on_host(member: MemberFacts) -> dict[str, object] | None:
 def _exit_fields(host: HostEvidence) -> dict[str, object]:
     fields: dict[str, object] = {"id": "exited", "reason": host.fatal_error or host.reason}
     if host.setting_places:
-        fields |= {"variant": "setting", "places": host.setting_places}
+        fields |= {"variant": "memory" if host.has_run_out_of_memory else "setting", "places": host.setting_places}
     return fields
 
 

@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.next_command import (
     MembershipEdit,
+    balsadm,
 )
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
@@ -112,6 +113,10 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         url = member.peer_urls[0]
         is_elsewhere = urlsplit(url).hostname != urlsplit(f"//{address(member.endpoint)}").hostname
         fields = {"url": url, "id": member.id}
+        if _is_listed_at_loopback(facts, member):
+            move = balsadm("member move", member.name, "--to", "ADDRESS")
+            yield Finding(id="peer-url", about=member.name, remedy=move, facts=fields | {"state": "loopback"})
+            continue
         if all(address(url) in client_addresses for url in member.peer_urls):
             fields["state"] = "client-port"
         elif can_reach_peers and member.peer_error and (is_elsewhere or member.peer_error == _REFUSED):
@@ -119,6 +124,15 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         else:
             continue
         yield Finding(id="peer-url", about=member.name, remedy=url_test_command(url), facts=fields)
+
+
+def _is_listed_at_loopback(facts: Facts, member: MemberFacts) -> bool:
+    """Whether no other host can reach it, although it has peers there or is set up for them. A sole one may not be."""
+    if not all(map(is_loopback, member.peer_urls)):
+        return False
+    peer_urls = [url for peer in facts.members for url in peer.peer_urls]
+    peer_urls += [url for server in facts.installed for url in server.peer_urls]
+    return not all(is_loopback(url, or_unspecified=True) for url in (*peer_urls, *member.host.peer_listen_urls))
 
 
 def _client_url_on_peer_port(facts: Facts, member: MemberFacts) -> str | None:

@@ -84,8 +84,9 @@ probe_last_exit() {
     section kills; dmesg | grep -F oom-kill: | tail -n 50
     section exits
     if [ -n "$1" ]; then
-        journalctl -q -o cat -n 3000 -u "$1" --since "-$((age + $3))s" --until "-$((age > 2 ? age - 2 : 0))s" |
-            grep -E "result 'oom-kill'|systemd-oomd killed|runtime: out of memory"
+        journalctl -q -b -o cat -n 3000 -u "$1" --since "-$((age + $3))s" --until "-$((age > 2 ? age - 2 : 0))s" |
+            grep -E "result 'oom-kill'|systemd-oomd killed|runtime: out of memory|: (Deactivated successfully|Succeeded)" |
+            tail -n 1
     fi
 }
 

@@ -24,6 +24,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
+from balsad.balsadm.hosts.model.setting_places import SettingPlace
 from balsad.balsadm.hosts.model.settings import MemberSettings
 from balsad.balsadm.hosts.processes import Process, has_connections
 from balsad.balsadm.hosts.programs import release_of_service
@@ -228,6 +229,10 @@ class Supervisor(ABC):
     def log(self, lines: int = LOG_LINES) -> list[str]:
         """The last lines of the member's log, oldest first; empty if the supervisor keeps none."""
         return []
+
+    def memory_limit(self) -> SettingPlace | None:
+        """Where its memory is limited, with the value in `key`; None without a limit, and if that is unknown."""
+        return None
 
     def restart_record(self) -> RestartRecord | None:
         """None if the supervisor has no record of repeated restarts."""

@@ -10,9 +10,16 @@ from itertools import permutations
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
+
+
+def has_peer_files(host: MemberHost) -> bool:
+    """Whether its peers use TLS, with files that can be read here. Those of a pod are in a Secret."""
+    is_secure = any(url.startswith("https") for url in host.peer_urls)
+    return is_secure and supervisor_of(host).is_data_reachable_while_running
 
 
 def require_mutual_trust(
@@ -22,7 +29,7 @@ def require_mutual_trust(
 
     `retry` is the command of a rebuild, which can leave a member out.
     """
-    hosts = [host for host in hosts if not host.pod and any(url.startswith("https") for url in host.peer_urls)]
+    hosts = [host for host in hosts if has_peer_files(host)]
     if len(hosts) < 2:
         return
     # Imported late: a cluster without TLS does not need cryptography.

@@ -6,15 +6,16 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient, WaitExpired
 from balsad.balsadm.cluster.members import has_authentication
+from balsad.balsadm.cluster.snapshot_defects import drops_writes, rejects_tokens
 from balsad.balsadm.hosts.data_transfer import data_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.same_keys import require_leader_revision
-from balsad.balsadm.operations.engine.snapshot_defects import rejects_tokens
+from balsad.balsadm.survey.table.actions import Reset
 
 _EMPTY_BYTES: Final = 128 << 20
 """A member that has received nothing has up to two preallocated WAL segments."""
@@ -38,6 +39,16 @@ def await_data(
         else:
             require_leader_revision(cluster, member_id, host.name)
             return
+
+
+def refuse_dropped_writes(cluster: ClusterClient, host: MemberHost, version: str) -> None:
+    """Raises Problem if a member of this release would drop writes as it joins. A restart would come too late."""
+    if not drops_writes(version) or cluster.run(has_authentication(cluster.client)) is False:
+        return
+    listed = cluster.settled(lambda: cluster.run(cluster.client.auth.user_list(timeout=cluster.timeout_s)))
+    if set(listed.users) - {"root"}:
+        problem = Problem("release-drops-writes", code=REFUSED, member=host.name, host=host.place, version=version)
+        raise problem.suggest(Reset().line.with_arguments("--dry-run"))
 
 
 def restart_for_logins(

@@ -35,10 +35,9 @@ from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
-from balsad.balsadm.operations.engine.joining import free_replayed_history, restart_for_logins
+from balsad.balsadm.operations.engine.joining import free_replayed_history, refuse_dropped_writes, restart_for_logins
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
-from balsad.balsadm.operations.engine.snapshot_defects import refuse_dropped_writes
 from balsad.balsadm.operations.engine.steps import Outcome, Step
 from balsad.balsadm.operations.membership import program
 from balsad.balsadm.operations.membership.addresses import (

@@ -23,6 +23,7 @@ from typing import Final, NamedTuple
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.cluster.snapshot_defects import drops_writes, rejects_tokens
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import next_release, require_can_open
@@ -30,7 +31,6 @@ from balsad.balsadm.hosts.last_segment import list_segments
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import Release, series_name, series_of
 from balsad.balsadm.hosts.transport.machine import machine_of, on_all
-from balsad.balsadm.operations.engine.snapshot_defects import drops_writes, rejects_tokens
 from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
 from balsad.balsadm.operations.recover.db_metadata import cluster_series, known_series
 from balsad.balsadm.operations.recover.root_access import has_root_role

@@ -33,10 +33,10 @@ from balsad.balsadm.hosts.model.installers import ClusterNames, Task
 from balsad.balsadm.hosts.model.release import series_name
 from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.hosts.transport.machine import on_all
-from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
+from balsad.balsadm.operations.certs.peer_trust import has_peer_files, require_mutual_trust
 from balsad.balsadm.operations.engine.gate import oldest_series, report_finalizing
 from balsad.balsadm.operations.engine.intent import known_member
-from balsad.balsadm.operations.engine.snapshot_defects import refuse_dropped_writes
+from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
 from balsad.balsadm.operations.membership.addresses import is_host_specific, require_reachable_peer_urls
 from balsad.balsadm.operations.recover.control_planes import ControlPlanes, find_control_planes
 from balsad.balsadm.operations.recover.member_plan import NOT_LISTED, MemberPlan, reinstall_commands
@@ -224,7 +224,7 @@ class MemberPlanner:
     def _require_acceptance_by_peers(self, host: MemberHost) -> None:
         """Refuse a member that the healthy ones do not trust or cannot connect to: it would never get their data."""
         is_testable = can_test_connections(host)
-        if host.pod or not (is_testable or host.peer_urls[0].startswith("https")):
+        if not is_testable and not has_peer_files(host):
             return
         peers = [known_member(other) for other in self.others if other.is_healthy]
         peer_hosts = on_all(peers, lambda peer: inspect_member(self._session, peer).host)

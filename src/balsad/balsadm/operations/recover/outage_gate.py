@@ -29,6 +29,10 @@ from balsad.balsadm.cluster.verdict import quorum_of
 _EMPTY_REVISION: Final = 1
 
 
+class HasQuorum(Problem):
+    """The cluster serves, so it needs no rebuild."""
+
+
 def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
     """Raise Problem if the cluster has a quorum. From now on, `cluster` skips the members that have restarted empty."""
     endpoints = cluster.client.endpoints
@@ -42,7 +46,7 @@ def refuse_serving(session: ClusterSession, cluster: ClusterClient) -> None:
 
 
 def quorum_refusal(session: ClusterSession) -> Problem:
-    return Problem("has-quorum", code=REFUSED, name=session.connection.label).suggest(balsadm("doctor"))
+    return HasQuorum("has-quorum", code=REFUSED, name=session.connection.label).suggest(balsadm("doctor"))
 
 
 def find_emptied_members(session: ClusterSession, cluster: ClusterClient, responses: Sequence[Membership]) -> list[str]:

@@ -100,6 +100,10 @@ class HostExaminer:
     def _peer_urls(self) -> frozenset[str]:
         return frozenset(url for member in self.facts.members for url in member.peer_urls)
 
+    @property
+    def _peer_hosts(self) -> frozenset[str]:
+        return frozenset(map(hostname_of, self._peer_urls))
+
     def _examine(self, member: MemberFacts, installation: Installation) -> Visit:
         if installation.distribution_service is not None:  # a distribution such as k3s runs etcd from its own unit
             installation = _with_embedded_server(installation)
@@ -169,7 +173,7 @@ class HostExaminer:
         if diagnosis.error and not diagnosis.state:  # not even its supervisor could be asked
             raise Problem("host-failed", host=host.place, reason=diagnosis.error)
         basics = replace(
-            with_logged_error(_read_settings_and_mounts(installation), diagnosis),
+            with_logged_error(_read_settings_and_mounts(installation), diagnosis, self._peer_hosts),
             is_running=has_live_process(member, installation, diagnosis),
             bootstrap=read_bootstrap(installation, self.texts),
         )
@@ -204,7 +208,7 @@ class HostExaminer:
     def _read_log(self, installation: Installation) -> MemberDiagnosis:
         """Read the member's last error. A client's bad certificate is no fault of the member, and is left out."""
         diagnosis = diagnose_member(installation.host, self.texts)
-        if is_about_client_certificate(diagnosis, frozenset(map(hostname_of, self._peer_urls))):
+        if is_about_client_certificate(diagnosis, self._peer_hosts):
             return replace(diagnosis, log_line="", message_id="")
         return with_named_settings(diagnosis, installation.next_start, self.texts)
 
@@ -221,7 +225,7 @@ def _visit_with_log(installation: Installation, evidence: HostEvidence, diagnosi
     has_other_cause = evidence.obstacle is not None or evidence.misplaced_data is not None
     if has_other_cause and diagnosis.message_id in (*DATA_MESSAGES, "data-dir-not-accessible"):
         diagnosis = replace(diagnosis, message_id="")
-    is_explained = evidence.lacks_descriptors or evidence.configured_address is not None
+    is_explained = evidence.lacks_descriptors or evidence.rejected_source or evidence.configured_address is not None
     if is_explained and not diagnosis.is_fatal:  # its warnings are only symptoms, and their advice leads away
         diagnosis = replace(diagnosis, log_line="", message_id="")
     return Visit(evidence=evidence, installation=installation, diagnosis=diagnosis)

@@ -5,12 +5,14 @@ for peers, and only the rest of the line tells them apart. A rejected client is 
 
     rejected connection on client endpoint: ... certificate has expired                 a client
     rejected connection on peer endpoint: ... certificate is valid for A, not B         a member, if B is one's host
+    the same, many times a minute                                                       a member that connects from B
     prober detected unhealthy status: ... certificate has expired                       a member
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from dataclasses import replace
 from typing import Final
 
@@ -39,6 +41,7 @@ _BEFORE_DATA: Final = re.compile(r"failed to verify flags|error verifying flags|
 """etcd checks its flags and loads its certificates whatever its data is."""
 _CERTIFICATE_MESSAGES: Final = frozenset({"certificate-expired", "certificate-names"})
 _REQUIRED_NAME: Final = re.compile(r"(?:, not|validate certificate for) ([^\s\"]+)")
+_UNMATCHED_ADDRESS: Final = re.compile(r'"([\w.:]+)\\?" does not match any of DNSNames')
 """Finds HOST in Go's errors `certificate is valid for A, not HOST` and `cannot validate certificate for HOST`."""
 
 
@@ -53,14 +56,18 @@ def with_named_settings(diagnosis: MemberDiagnosis, server: EtcdServer | None, t
     return replace(diagnosis, settings=tuple(names), setting_places=printable(places, keep=""))
 
 
-def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> HostEvidence:
+def with_logged_error(
+    evidence: HostEvidence, diagnosis: MemberDiagnosis, peer_hosts: Collection[str] = ()
+) -> HostEvidence:
     """Add whether the error points to certificates and, if it was fatal, whether to settings rather than data."""
     has_peer_of_unknown_ca = diagnosis.message_id == "authority-unknown" and "client endpoint" not in diagnosis.log_line
+    source = _foreign_source(diagnosis, peer_hosts)
     evidence = replace(
         evidence,
+        rejected_source=source,
         log_command=diagnosis.log_command,
         logs_rejection=has_peer_of_unknown_ca,
-        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES,
+        has_bad_certificate=diagnosis.message_id in _CERTIFICATE_MESSAGES and not source,  # no renewal adds it
         has_early_certificate=diagnosis.message_id == "certificate-expired" and " is before " in diagnosis.log_line,
     )
     if not diagnosis.is_fatal:
@@ -70,11 +77,18 @@ def with_logged_error(evidence: HostEvidence, diagnosis: MemberDiagnosis) -> Hos
         evidence,
         has_failed=True,
         has_failed_on_settings=_is_about_settings(diagnosis),
+        has_run_out_of_memory=diagnosis.message_id == "out-of-memory",
         has_failed_to_join=diagnosis.message_id in _JOIN_MESSAGES,
         setting_places=diagnosis.setting_places,
         fatal_error=error,
         reason=error,
     )
+
+
+def _foreign_source(diagnosis: MemberDiagnosis, peer_hosts: Collection[str]) -> str:
+    """Return the address from which a rejected peer connects, if that is in no member's peer URL."""
+    name = _REQUIRED_NAME.search(diagnosis.log_line) or _UNMATCHED_ADDRESS.search(diagnosis.log_line)
+    return name[1] if diagnosis.is_from_peer and name and name[1] not in peer_hosts else ""
 
 
 def _is_about_settings(diagnosis: MemberDiagnosis) -> bool:
@@ -84,7 +98,7 @@ def _is_about_settings(diagnosis: MemberDiagnosis) -> bool:
 
 def is_about_client_certificate(diagnosis: MemberDiagnosis, peer_hosts: frozenset[str]) -> bool:
     """Whether the logged certificate error concerns a client, such as balsadm itself, and not a member."""
-    if diagnosis.message_id not in _CERTIFICATE_MESSAGES or diagnosis.is_fatal:
+    if diagnosis.message_id not in _CERTIFICATE_MESSAGES or diagnosis.is_fatal or diagnosis.is_from_peer:
         return False
     if name := _REQUIRED_NAME.search(diagnosis.log_line):
         return name[1] not in peer_hosts

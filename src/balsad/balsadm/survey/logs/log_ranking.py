@@ -50,6 +50,8 @@ _STARTING: Final = re.compile(r'"Running: ?"|configuring peer listeners')
 _SERVING: Final = "ready to serve client requests"
 _CLOSING: Final = "closing etcd server"
 """A start that fails late first closes its connections, and logs the cause about a second afterwards."""
+_CLEAN_END: Final = re.compile(r"\.service: (Deactivated successfully|Succeeded)")
+_START_BY_SYSTEMD: Final = re.compile(r"Start(ing|ed) ")
 _PLAINTEXT_ON_TLS_PORT: Final = "first record does not look like a TLS handshake"
 """balsadm's own test of a port causes this. A peer with the wrong scheme tries several times a second."""
 _REJECTED_ADDRESS: Final = re.compile(
@@ -154,6 +156,8 @@ class LoggedError:
     message_id: str | None
     """None if the line has no known message."""
     is_fatal: bool
+    is_from_peer: bool = False
+    """Whether it rejects the address of a connection, and recurs too often to be about balsadm's own."""
 
 
 def rank_messages(text: str) -> list[LoggedMessage]:
@@ -171,17 +175,19 @@ def rank_messages(text: str) -> list[LoggedMessage]:
 
 def _without_own_probes(text: str) -> str:
     """Remove rejections that are too rare to come from a peer. An excerpt without a start cannot show their rate."""
-    if not _STARTING.search(text):
+    if not _STARTING.search(text) or _rejects_peer_address(lines := text.splitlines()):
         return text
-    others = []
-    per_minute: Counter[datetime | None] = Counter()
-    for line in text.splitlines():
-        if _REJECTED_ADDRESS.search(line, endpos=_LINE_CHARACTERS_MAX):
-            time = _parse_time(line)
-            per_minute[time.replace(second=0) if time else None] += 1
-        else:
-            others.append(line)
-    return text if max(per_minute.values(), default=0) > _PROBES_MAX else "\n".join(others)
+    return "\n".join(line for line in lines if not _is_rejected_address(line))
+
+
+def _rejects_peer_address(lines: Sequence[str]) -> bool:
+    times = map(_parse_time, filter(_is_rejected_address, lines))
+    per_minute = Counter(time and time.replace(second=0) for time in times)
+    return max(per_minute.values(), default=0) > _PROBES_MAX
+
+
+def _is_rejected_address(line: str) -> bool:
+    return bool(_REJECTED_ADDRESS.search(line, endpos=_LINE_CHARACTERS_MAX))
 
 
 def _has_timed_out_with_leader(text: str) -> bool:
@@ -250,7 +256,11 @@ def _is_redundant(entry: LoggedMessage, entries: Sequence[LoggedMessage]) -> boo
 def find_last_error(lines: Sequence[str], *, is_running: bool) -> LoggedError | None:
     """Why the member has exited since it last served; for one that runs, its most important message since its start."""
     recent: list[str] = []
+    has_ended_cleanly = False
     for line, messages in _search_backwards("\n".join(lines)):
+        has_ended_cleanly = has_ended_cleanly or bool(_CLEAN_END.search(line))
+        if has_ended_cleanly and _START_BY_SYSTEMD.match(line):  # what has ended an earlier run is no cause
+            break
         if _CLOSING in line:
             is_running = False
         if _SERVING in line or (is_running and _STARTING.search(line)):
@@ -272,6 +282,12 @@ def _find_main_warning(lines: Sequence[str]) -> LoggedError | None:
     first = ranked[0]
     if first.is_past or first.rank in (_Rank.REQUEST, _Rank.ROUTINE):
         return None
+    rejections = list(filter(_is_rejected_address, lines))
+    if first.line in rejections and _rejects_peer_address(rejections):
+        # The last line may be about balsadm's own connection, so take the error that recurs most.
+        errors = Counter(line.partition('"error"')[2] for line in rejections)
+        line = max(reversed(rejections), key=lambda line: errors[line.partition('"error"')[2]])
+        return LoggedError(line, first.message.id, is_fatal=False, is_from_peer=True)
     return LoggedError(first.line, first.message.id, is_fatal=False)
 
 

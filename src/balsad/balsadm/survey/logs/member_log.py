@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final
 
@@ -60,6 +61,8 @@ class MemberDiagnosis:
     message_id: str = ""
     """Selects the explanation of `log_line`; empty for an unknown message."""
     is_fatal: bool = False
+    is_from_peer: bool = False
+    """Whether `log_line` rejects the address from which a peer keeps connecting."""
     settings: tuple[str, ...] = ()
     """The settings that a fatal `log_line` names or quotes."""
     setting_places: str = ""
@@ -155,9 +158,14 @@ def diagnose_member(host: MemberHost, texts: Texts) -> MemberDiagnosis:
     if state.start_fault is not None:  # the last run has not reached etcd, so its lines are those of an earlier one
         return _explain_start_fault(diagnosis, state.start_fault, texts)
     diagnosis = with_log(diagnosis, lines)
-    if diagnosis.running or diagnosis.log_line:
-        return diagnosis
-    return _explain_silent_exit(diagnosis, state, lines)
+    if not diagnosis.running and not diagnosis.log_line:
+        diagnosis = _explain_silent_exit(diagnosis, state, lines)
+    if diagnosis.message_id == "out-of-memory":
+        with suppress(Problem):  # the kill is reported without it
+            if limit := supervisor.memory_limit():
+                place = texts("setting.in-file", path=limit.path, line=limit.line, key=limit.key)
+                return replace(diagnosis, settings=(limit.key.partition("=")[0],), setting_places=_safe(place))
+    return diagnosis
 
 
 def with_log(diagnosis: MemberDiagnosis, lines: Sequence[str]) -> MemberDiagnosis:
@@ -191,7 +199,8 @@ def _with_error(diagnosis: MemberDiagnosis, error: LoggedError | None) -> Member
     if error is None:
         return diagnosis
     log_line = _safe(_summarize(error.line))
-    return replace(diagnosis, log_line=log_line, message_id=error.message_id or "", is_fatal=error.is_fatal)
+    diagnosis = replace(diagnosis, log_line=log_line, message_id=error.message_id or "")
+    return replace(diagnosis, is_fatal=error.is_fatal, is_from_peer=error.is_from_peer)
 
 
 def _summarize(line: str) -> str:

@@ -72,6 +72,8 @@ class MemberFacts:
     # ---- its own status: meaningful only if it `responds`
     leader_id: int = 0
     """0 if it knows no leader."""
+    rejects_tokens: bool = False
+    """Whether no login works there, because of a defect in its release."""
     version: str = ""
     size: int = 0
     in_use: int = 0
@@ -507,6 +509,7 @@ def _member(probed: MemberStatus) -> MemberFacts:
         role=probed.role,
         cluster_id=f"{status.header.cluster_id:x}",
         leader_id=status.leader,
+        rejects_tokens=probed.probe is not None and probed.probe.rejects_tokens,
         version=status.version,
         size=status.dbSize,
         in_use=status.dbSizeInUse,

@@ -139,12 +139,15 @@ class HostEvidence:
     """Whether that error is known to have nothing to do with its data."""
     has_failed_to_join: bool = False
     """Whether that error is about its data, or about its place in the cluster."""
+    has_run_out_of_memory: bool = False
     fatal_error: str = ""
     """The line of that error or, without one, the state of its supervisor."""
     setting_places: str = ""
     """Where the settings are stored that this error names."""
     logs_rejection: bool = False
     """Whether it logs that a peer's certificate is from an unknown CA."""
+    rejected_source: str = ""
+    """The address from which it keeps rejecting a peer, because that is not the one in the peer's certificate."""
     has_bad_certificate: bool = False
     """Whether it logs that a certificate has expired or lacks an address."""
     has_early_certificate: bool = False

@@ -162,6 +162,10 @@ def running_members(case: Case) -> Iterator[Situation]:
     is_majority_running = case.facts.has_quorum or case.have_quorum(*RUNNING)
     if not is_majority_running:
         return  # they only wait for the missing majority
+    if rejecting := [member for member in case.having(*RUNNING) if member.host.rejected_source]:
+        addresses = ", ".join(dict.fromkeys(member.host.rejected_source for member in rejecting))
+        facts = {"variant": "source", "addresses": addresses}
+        yield Situation(SituationId.REJECTED, names_of(rejecting), RECOVER, facts=facts)
     for condition in (Condition.REJECTING, Condition.NOT_LISTENING, Condition.WAITING, Condition.LAGGING):
         for member in case.having(condition):
             yield _running_but_failing(case, member, condition)

@@ -185,6 +185,8 @@ def restarting(case: Case) -> Iterator[Situation]:
 
 def rejected_clients(case: Case) -> Iterator[Situation]:
     """Name the clients that serving members reject. Members with the same cause share a situation."""
+    if names := tuple(member.name for member in case.having(Condition.SERVING) if member.rejects_tokens):
+        yield Situation(SituationId.CLIENTS_REJECTED, names, balsadm("restart", *names), facts={"variant": "tokens"})
     by_cause: dict[str, list[tuple[MemberFacts, RejectedClients]]] = {}
     for member in case.having(Condition.SERVING):
         if (rejected := member.host.rejected_clients) is not None:

@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.file-system-damaged": "The kernel found that the file system of the data dir is damaged.",
     "do.file-system-damaged": "Read `dmesg`. Stop the member, unmount the file system and repair it with `fsck` or `xfs_repair`. Then replace the member's data with `balsadm recover member NAME`, or run `balsadm recover data` if no healthy member is left.",
     "means.out-of-memory": "The process ran out of memory, or exceeded the memory limit of its unit or container.",
-    "do.out-of-memory": "Raise the limit or add memory. `balsadm top` shows what the member holds in memory, and the client that causes it.",
+    "do.out-of-memory": "Raise the limit (`MemoryMax` of a unit, `resources.limits.memory` of a pod) or add memory, and start the member again.",
     "means.no-voter-left": "The member's log removes the last voter. This usually follows `--force-new-cluster` on a learner, or on a member that had been removed.",
     "do.no-voter-left": "Remove `--force-new-cluster` from its settings and keep its data dir. Run `balsadm recover quorum`, which can also build the cluster from a learner's data.",
     "means.lease-without-lessor": "A tool of this etcd release opened a database that has keys with leases, and did not load the leases. This is a bug in the tool; it does not show that the data is damaged.",

@@ -13,6 +13,7 @@ TEXTS: Final[dict[str, str]] = {
     "start-fault.not-run": "203/EXEC: systemd could not run {path}; check its permissions, its format and its SELinux label",
     "start-fault.failed": "the ExecStartPre command {path} failed with exit code {code}, so etcd was not started; the log of {unit} has its output",
     "evidence.exited.setting": "{about:Its|Their} last run ended with an error ({reason}). That is set in {places}.",
+    "evidence.exited.memory": "{about:It was|They were} killed for lack of memory. The limit is set in {places}.",
     "problem.config-file-missing": "{service} starts etcd with the config file {path}, which does not exist. Restore it, or correct --config-file. ¶To see it: {command}",
     "problem.config-file-unparsable": "etcd's config file {path} is not valid YAML. Correct line {line} ({reason}). ¶To see it: {command}",
     "problem.parent-denied": "On {host}, etcd's user, {user}, may not enter {paths:and}, so it cannot reach its files there. ¶To allow it: {command}",
@@ -39,5 +40,6 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.clients-rejected": "{name} serves requests, but rejects some clients.",
     "situation.clients-rejected": "{members:and} {members:keeps|keep} rejecting the {clients:client|clients} at {clients:and}, whose {clients:certificate has|certificates have} expired. Renew {clients:it|them} there, and restart {clients:that client|those clients}. ¶To see the rejections:",
     "situation.clients-rejected.early": "{members:and} {members:keeps|keep} rejecting the {clients:client|clients} at {clients:and}, whose {clients:certificate is|certificates are} not valid yet. Check the clocks of the members' hosts and of the CA with `date -u`. ¶To see the rejections:",
+    "situation.clients-rejected.tokens": "¶A restart ends that:",
     "situation.clients-rejected.descriptors": "The limit of {limit} open files allows no more connections to {members:and}. Most come from {client}. Stop that client, or raise the limit (LimitNOFILE) and restart {members:the member|the members}. ¶To see the connections:",
 }

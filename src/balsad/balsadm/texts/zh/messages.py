@@ -84,7 +84,7 @@ TEXTS: Final[dict[str, str]] = {
     "means.file-system-damaged": "内核发现数据目录所在的文件系统已损坏。",
     "do.file-system-damaged": "查看 `dmesg`。停止成员，卸载文件系统，用 `fsck` 或 `xfs_repair` 修复。然后用 `balsadm recover member NAME` 替换该成员的数据；如果已没有健康的成员，运行 `balsadm recover data`。",
     "means.out-of-memory": "进程内存耗尽，或超出了其 unit 或容器的内存限制。",
-    "do.out-of-memory": "调高上限或增加内存。`balsadm top` 会显示成员的内存被什么占用，以及是哪个客户端造成的。",
+    "do.out-of-memory": "请提高上限（unit 的 `MemoryMax`，或 pod 的 `resources.limits.memory`）或增加内存，然后重新启动该成员。",
     "means.no-voter-left": "该成员的日志移除了最后一个投票成员。通常是因为对 learner 或已被移除的成员使用了 `--force-new-cluster`。",
     "do.no-voter-left": "从它的配置中删除 `--force-new-cluster`，并保留其数据目录。运行 `balsadm recover quorum`，它也可以用 learner 的数据重建集群。",
     "means.lease-without-lessor": "该 etcd 版本的工具打开了包含带租约的键的数据库，但没有加载租约。这是工具的缺陷，并不表示数据已损坏。",

@@ -13,6 +13,7 @@ TEXTS: Final[dict[str, str]] = {
     "start-fault.not-run": "203/EXEC：systemd 无法运行 {path}；请检查其权限、文件格式和 SELinux 标签",
     "start-fault.failed": "ExecStartPre 命令 {path} 失败，退出码为 {code}，因此 etcd 未启动；其输出见 {unit} 的日志",
     "evidence.exited.setting": "{about:它|它们}上一次运行因错误而结束（{reason}）。该设置位于 {places}。",
+    "evidence.exited.memory": "它因内存不足被终止。内存上限设置于 {places}。",
     "problem.config-file-missing": "{service} 使用配置文件 {path} 启动 etcd，但该文件不存在。请恢复该文件，或更正 --config-file。¶查看内容：{command}",
     "problem.config-file-unparsable": "etcd 的配置文件 {path} 不是有效的 YAML。请更正第 {line} 行（{reason}）。¶查看内容：{command}",
     "problem.parent-denied": "在 {host} 上，etcd 的用户 {user} 无权进入 {paths:and}，因此无法访问其中的文件。¶授予权限：{command}",
@@ -39,5 +40,6 @@ TEXTS: Final[dict[str, str]] = {
     "recover.serves.clients-rejected": "{name} 正在提供服务，但拒绝了部分客户端。",
     "situation.clients-rejected": "{members:and} 持续拒绝位于 {clients:and} 的客户端，因为其证书已过期。请在那里续期证书并重启客户端。¶查看被拒绝的连接：",
     "situation.clients-rejected.early": "{members:and} 持续拒绝位于 {clients:and} 的客户端，因为其证书尚未生效。请用 `date -u` 检查成员主机和 CA 的时钟。¶查看被拒绝的连接：",
+    "situation.clients-rejected.tokens": "¶重启即可恢复：",
     "situation.clients-rejected.descriptors": "{limit} 个打开文件的上限使 {members:and} 无法再接受连接。大部分连接来自 {client}。请停止该客户端，或提高上限（LimitNOFILE）并重启成员。¶查看连接：",
 }

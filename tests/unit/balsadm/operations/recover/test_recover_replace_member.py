@@ -121,3 +121,12 @@ def test_a_member_that_runs_with_wrong_keys_from_the_leader_is_not_replaced_agai
     facts = with_last(replace(THREE, hashes=hashes(7, 7, 8)), host=marked)
 
     assert str(situations(facts)[0].command) == "balsadm recover reset --from m1"
+
+
+@pytest.mark.parametrize("is_added", [True, False])
+def test_a_running_member_is_not_replaced_by_another_server_with_its_name(is_added: bool) -> None:
+    newcomer = MemberStatus(Member(ID=9, peerURLs=["http://new:2380"]), health=Health.UNSTARTED)
+
+    with pytest.raises(Problem, match=r"name-duplicate.*listed=http://host2:2380"):
+        find_member([*members(4), *[newcomer] * is_added], "m2", "http://new:2380")
+    assert find_member(members(4, 2), "m2", "http://new:2380")[0].member.ID == 2

@@ -24,6 +24,7 @@ from balsad.balsadm.hosts.model.config_file import describe_parse_error, read_va
 from balsad.balsadm.hosts.model.file_change import FileChange
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer, describe_server
+from balsad.balsadm.hosts.model.setting_places import SettingPlace
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS, server_arguments
 from balsad.balsadm.hosts.processes import Process
 from balsad.balsadm.hosts.programs import is_program_file
@@ -101,6 +102,10 @@ class SystemdSupervisor(ShellSupervisor):
 
     def log(self, lines: int = LOG_LINES) -> list[str]:
         return self._run("unit_log", lines).splitlines()
+
+    def memory_limit(self) -> SettingPlace | None:
+        found = re.fullmatch(r"(\d+) (/.*)\n\s*(\w+)\s*=\s*(\d\S*)", self._run("unit_memory_limit"))
+        return None if found is None else SettingPlace(f"{found[3]}={found[4]}", found[2], int(found[1]))
 
     def restart_record(self) -> RestartRecord | None:
         """systemd counts restarts from version 235 on."""

@@ -53,6 +53,15 @@ unit_state() {
         -p ExecStartPre -p ExecStart -p WorkingDirectory -- "$unit"
 }
 unit_log() { journalctl -q --no-pager -o cat -n "$1" -u "$unit"; }
+# Prints the line number and the file of the limit that takes effect, and then that line.
+unit_memory_limit() {
+    systemctl cat -- "$unit" | awk '
+        /^# \// && previous == "" { file = substr($0, 3); first = NR }
+        /^[ \t]*Memory(Max|Limit)[ \t]*=/ { found = NR - first " " file "\n" $0 }
+        { previous = $0 }
+        END { print found }
+    '
+}
 # etcd responds to clients a moment before it reports that it is ready.
 unit_restarts() {
     for _ in 1 2 3 4 5; do
