@@ -383,5 +383,7 @@ def connect(session: ClusterSession, *, may_be_down: bool = False) -> ClusterCli
         )
     )
     with suppress(RequestError):
+        if session.connection.user:  # unlike this, a login would wait for members that are down
+            session.loop.run(reach(client, session.connection.dial_timeout_s))
         session.loop.run(client.connect())
     return ClusterClient(client, session.loop, session)

@@ -154,7 +154,8 @@ async def reach(client: Client, timeout_s: float, *, patience_s: float = 0.0) ->
         try:
             await client.maintenance.status(timeout=0.0)  # raises with the reason
         except RequestError as error:
-            if client.loop.time() >= end or _is_tls_error(error.__cause__):
+            has_waited = any(isinstance(link.error, NoResponseError) for link in client.channel.links)
+            if client.loop.time() >= end or has_waited or _is_tls_error(error.__cause__):
                 raise
         await sleep(client.loop, _RETRY_S)
     if client.channel.token and len(client.endpoints) == 1:

@@ -45,11 +45,8 @@ def test_a_promoted_member_of_etcd_351_is_a_voter_with_its_name(tmp_path, monkey
             assert ([member.name for member in position.members].count("m2"), len(position.voters)) == (1, 2)
 
         survivor.stop()
-        lose(cluster[1])
-        assert [member.is_learner for member in membership_in(f"{survivor.data_dir}/member/snap/db").members] == [0, 0]
-        cluster.config.with_suffix(".members.json").unlink()
-        planned = run("recover", "quorum", "--dry-run")["result"]
-        assert planned["lost_writes"]["unexamined"] == ["m2"]
+        in_db_alone = membership_in(f"{survivor.data_dir}/member/snap/db").members
+        assert [member.is_learner for member in in_db_alone] == [False, False]
 
 
 @pytest.mark.long

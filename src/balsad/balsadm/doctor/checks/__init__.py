@@ -234,7 +234,7 @@ CHECKS: Final[dict[str, Check]] = {
     ),
     "version-mixed": Check(members.version_mixed, alerting=Alerting.EXPECTED_OF_OPERATION | Alerting.ALSO_AS_INFO),
     "url-scheme": Check(urls.url_scheme, (MACHINE,), severity=WARNING),
-    "peer-url": Check(urls.peer_url, (PEER_PORTS,), severity=WARNING),
+    "peer-url": Check(urls.peer_url, (PEER_PORTS,)),
     "client-url-shared": Check(urls.client_url_shared, severity=WARNING, in_status=True),
     "name-mismatch": Check(urls.name_mismatch, (MACHINE,), severity=WARNING, alerting=Alerting.EXPECTED_OF_REPLACEMENT),
     **_from_hosts("flags-ignored"),

@@ -15,17 +15,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.next_command import (
     MembershipEdit,
-    balsadm,
 )
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
 from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.table.actions import MoveToAddress
 from balsad.balsadm.survey.table.blockers import url_test_command
 
 _DEFAULT_PEER_PORT: Final = "2380"
@@ -113,9 +114,8 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         url = member.peer_urls[0]
         is_elsewhere = urlsplit(url).hostname != urlsplit(f"//{address(member.endpoint)}").hostname
         fields = {"url": url, "id": member.id}
-        if _is_listed_at_loopback(facts, member):
-            move = balsadm("member move", member.name, "--to", "ADDRESS")
-            yield Finding(id="peer-url", about=member.name, remedy=move, facts=fields | {"state": "loopback"})
+        if finding := _listed_at_loopback(facts, member):
+            yield finding
             continue
         if all(address(url) in client_addresses for url in member.peer_urls):
             fields["state"] = "client-port"
@@ -126,13 +126,22 @@ def peer_url(facts: Facts) -> Iterator[Finding]:
         yield Finding(id="peer-url", about=member.name, remedy=url_test_command(url), facts=fields)
 
 
-def _is_listed_at_loopback(facts: Facts, member: MemberFacts) -> bool:
-    """Whether no other host can reach it, although it has peers there or is set up for them. A sole one may not be."""
+def _listed_at_loopback(facts: Facts, member: MemberFacts) -> Finding | None:
+    """Report a member that no other host can reach: a fault if it has peers there, a hint if it listens for them."""
     if not all(map(is_loopback, member.peer_urls)):
-        return False
+        return None
     peer_urls = [url for peer in facts.members for url in peer.peer_urls]
     peer_urls += [url for server in facts.installed for url in server.peer_urls]
-    return not all(is_loopback(url, or_unspecified=True) for url in (*peer_urls, *member.host.peer_listen_urls))
+    is_local = partial(is_loopback, or_unspecified=True)
+    if all(map(is_local, (*peer_urls, *member.host.peer_listen_urls))):
+        return None
+    return Finding(
+        id="peer-url",
+        severity="info" if all(map(is_local, peer_urls)) else "warning",
+        about=member.name,
+        remedy=MoveToAddress(member.name, "ADDRESS").line,
+        facts={"state": "loopback", "url": member.peer_urls[0], "id": member.id},
+    )
 
 
 def _client_url_on_peer_port(facts: Facts, member: MemberFacts) -> str | None:

@@ -6,6 +6,7 @@ It compares files, so no member needs to run. A file that cannot be read proves 
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from itertools import permutations
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
@@ -13,6 +14,7 @@ from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 
 
@@ -36,7 +38,7 @@ def require_mutual_trust(
     from balsad.balsadm.operations.certs.inventory import read_peer_files, rejects
 
     names = [host.name for host in hosts]
-    files = dict(zip(names, on_all(hosts, lambda host: read_peer_files(reinspect(host))), strict=True))
+    files = dict(zip(names, on_all(hosts, lambda host: read_peer_files(_next_start(host))), strict=True))
     conflicts = [
         ({owner, verifier}, leaf, bundle)
         for owner, verifier in permutations(names, 2)
@@ -52,3 +54,12 @@ def require_mutual_trust(
             others = ",".join(other for other in joining if other != name)
             without_it = [] if retry is None else [retry.with_arguments(f"--only={others}")]
             raise problem.suggest(balsadm("certs"), *without_it)
+
+
+def _next_start(host: MemberHost) -> Installation:
+    """What starts the member counts, not a process that may still run with other settings."""
+    member = reinspect(host)
+    with suppress(Problem):
+        if server := supervisor_of(host).read_start_command() or member.next_start:
+            return Installation(host=host, next_start=server)
+    return member

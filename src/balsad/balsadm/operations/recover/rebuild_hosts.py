@@ -30,7 +30,7 @@ from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.hosts.detection import with_defined_members
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.machine import on_all
@@ -45,6 +45,7 @@ from balsad.balsadm.survey.member_search.roster import Roster, take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import has_endpoint, is_among
 from balsad.balsadm.survey.member_search.waiting_members import read_cluster_record
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
+from balsad.balsadm.survey.table.actions import MoveToAddress
 
 
 class HostSilent(Problem):
@@ -104,6 +105,7 @@ class HostFinder:
         unlisted = {member.name: member for member in other_servers if member.name not in old_cluster.names}
         members = sorted((*old_cluster.members, *unlisted.values()), key=lambda member: member.name)
         self._warn_of_unreadable_hosts(roster, members)
+        self._warn_of_loopback_urls(roster)
         return FoundMembers(with_defined_members(replace(old_cluster, members=tuple(members))), roster)
 
     def _with_names(self, listed: Membership) -> Membership:
@@ -138,6 +140,22 @@ class HostFinder:
             self._warned_about.add(place)
             reason = self.output.text.reason(problem.id, problem.facts)
             self.output.add_note("recover.host-unsearched", name=place.name or place.id, reason=reason)
+
+    def _warn_of_loopback_urls(self, roster: Roster) -> None:
+        """Name the peer URL at which a voter from another host could never join. The new cluster keeps it."""
+
+        def is_local(member: KnownMember) -> bool:
+            return all(is_loopback(hostname_of(url)) for url in member.peer_urls)
+
+        if all(map(is_local, roster.unstarted)):
+            return
+        for member in filter(is_local, roster.membership.members):
+            if member.peer_urls and member not in self._warned_about:
+                self._warned_about.add(member)
+                remedy = MoveToAddress(member.name, "ADDRESS").line
+                self.output.find(
+                    "peer-url", about=member.name, remedy=remedy, state="loopback", url=member.peer_urls[0]
+                )
 
     def _peers_of_source(self, roster: Roster) -> list[KnownMember]:
         """Return the members that the chosen source lists. It may be in another cluster than the endpoints."""

@@ -55,6 +55,7 @@ from balsad.balsadm.survey.readings.cluster import (
     urls_of,
 )
 from balsad.balsadm.survey.readings.host import (
+    DataState,
     HostAccess,
     HostEvidence,
     Obstacle,
@@ -195,6 +196,8 @@ class HostExaminer:
             with_data = self.data_check.check_running(basics, member, installation.host)
         else:
             with_data = self.data_check.check_stopped(basics, member, installation.host, message_id)
+        if member.health is Health.HUNG and with_data.data is DataState.MISSING:  # its attempt has ended meanwhile
+            with_data = replace(with_data, waits_without_data=True)
         misplaced = find_misplaced_data(self.data_check, member, installation, with_data)
         return CauseSearch(
             texts=self.texts,
