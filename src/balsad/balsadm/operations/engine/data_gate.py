@@ -190,13 +190,15 @@ class DataGate:
 
     def set_aside_learner(self, host: MemberHost, member_id: int | None, reason: Retirement) -> None:
         """Stop a removed learner and move its data aside. It has only what the leader sent. Other data is refused."""
-        self._set_aside_if(host, lambda position: position.member_id == member_id)
+        self._set_aside_if(host, lambda position: position.member_id == member_id, reason)
 
     def set_aside_failed_start(self, host: MemberHost) -> None:
         """Stop a server that has never served, and move its files aside. Other data is refused."""
-        self._set_aside_if(host, lambda position: position.has_never_served or not position.has_files)
+        self._set_aside_if(host, lambda position: position.has_never_served or not position.has_files, REMOVED)
 
-    def _set_aside_if(self, host: MemberHost, is_expendable: Callable[[DataPosition], bool]) -> None:
+    def _set_aside_if(
+        self, host: MemberHost, is_expendable: Callable[[DataPosition], bool], reason: Retirement
+    ) -> None:
         def read_own() -> DataPosition:
             (position,) = read_positions([host])
             if not is_expendable(position):
