@@ -90,7 +90,7 @@ def test_a_plan_with_replaced_files_loads_completely(tmp_path: Path) -> None:
         journal.facts["installation"],
         {"dependents": [], "uses_sudo": False, "program_dir": "/opt", "side_dir": ""},
     )
-    expected = stored | {name: stored[name] | added for name in ("host", "model")}
+    expected = stored | {name: stored[name] | added for name in ("host", "model")} | {"has_failed_start": False}
     assert json.loads(json.dumps(facts_of(plan)))["installation"] == expected
 
 
