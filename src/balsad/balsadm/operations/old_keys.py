@@ -263,8 +263,8 @@ class OldKeys:
             if keys:
                 facts = {"count": len(keys), "keys": name_keys(keys)}
                 findings.append(Finding(id=finding_id, remedy="--restore-leases", facts=facts))
-        if keys := self.unnoticed:
-            facts = {"count": len(keys), "keys": name_keys(keys)}
+        if unnoticed := self.unnoticed:
+            facts = {"count": len(unnoticed), "keys": name_keys(unnoticed)}
             findings.append(Finding(id="leases-unnoticed", remedy="", facts=facts))
         findings += stranded_findings(self.objects.layout, self.objects.stranded)
         for key, claim in self.objects.claim_owners.items():
