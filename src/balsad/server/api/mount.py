@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from balsad.server.api.audit import Recorder, record_calls
 from balsad.server.api.concurrency import register_concurrency
-from balsad.server.api.gateway import Gateway, takes_open_body
+from balsad.server.api.gateway.handlers import Gateway, takes_open_body
 from balsad.server.api.http_lanes import classify_http
 from balsad.server.api.load_counters import ADJUST_INTERVAL_S, LoadCounters
 from balsad.server.api.slow_calls import CHECK_INTERVAL_S, SlowCalls
