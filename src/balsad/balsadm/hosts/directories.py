@@ -44,6 +44,15 @@ def locate(machine: Machine, path: str) -> str:
     return machine.run(_SCRIPT.call("locate_directory", path))
 
 
+def boot_id(machine: Machine) -> str:
+    """A text that changes with each boot; empty if the host has none."""
+    return machine.run(_SCRIPT.call("boot_id"))
+
+
+def persist(machine: Machine, path: str) -> None:
+    machine.run(_SCRIPT.call("persist", path), timeout_s=DISK_WORK_S)
+
+
 def sizes_beside(machine: Machine, paths: Sequence[str]) -> dict[str, int]:
     """The bytes in each directory whose name is one of these paths with a suffix."""
     rows = machine.run(_SCRIPT.call("sizes_beside", *paths), timeout_s=DISK_WORK_S).splitlines()

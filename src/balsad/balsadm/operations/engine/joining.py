@@ -12,7 +12,9 @@ from balsad.balsadm.cluster.members import has_authentication
 from balsad.balsadm.cluster.snapshot_defects import drops_writes, rejects_tokens
 from balsad.balsadm.hosts.data_transfer import data_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import persist
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine.gate import Disruption
 from balsad.balsadm.operations.engine.same_keys import require_leader_revision
 from balsad.balsadm.survey.table.actions import Reset
@@ -37,6 +39,7 @@ def await_data(
                 raise
             largest = size
         else:
+            persist_received_db(host)
             require_leader_revision(cluster, member_id, host.name)
             return
 
@@ -63,6 +66,16 @@ def restart_for_logins(
     cluster.disconnect()
     supervisor_of(host).restart()
     return True
+
+
+def persist_received_db(host: MemberHost) -> None:
+    """For a member that has caught up. Raises Problem.
+
+    etcd does not sync the rename with which it adopts the leader's snapshot. If a power cut undoes that, etcd 3.5
+    starts on its empty db, which by then has the snapshot's index.
+    """
+    if supervisor_of(host).is_data_reachable_while_running:
+        persist(machine_of(host), f"{host.data_dir}/member/snap")
 
 
 def free_replayed_history(

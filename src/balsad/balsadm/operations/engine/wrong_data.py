@@ -2,32 +2,39 @@
 
 A member that joins replays the leader's log. After some restores by hand that log lacks the restored keys, so the
 member is healthy by every other measure. Its data is marked, so that the next survey neither starts it nor advises the
-same repair again.
+same repair again. A power cut can have the same effect (joining.py), so after a boot of its host the log is not blamed.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any
+from contextlib import contextmanager, suppress
+from typing import Any, Final
 
 from balsad.balsadm.base.journal import END
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.hosts.detection import supervisor_of
+from balsad.balsadm.hosts.directories import boot_id
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.wrong_keys import WrongKeys, mark_wrong_keys
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.same_keys import OtherKeys, check_same_keys
-from balsad.balsadm.operations.engine.steps import Operation
+from balsad.balsadm.operations.engine.steps import Operation, StepState
 from balsad.balsadm.survey.table.actions import Operate, RecoverMember, Reset
 from balsad.balsadm.survey.table.situation import RECOVER
+
+_BOOT_IDS: Final = "boot_ids"
+"""The journal fact with the boot IDs of the joining members' hosts when the operation began."""
 
 
 @contextmanager
 def withdrawing_wrong_member(operation: Operation[Any]) -> Iterator[None]:
     """If the block finds that a member has got wrong data, stop that member and end the operation."""
+    if _BOOT_IDS not in operation.journal.facts and (boot_ids := _read_boot_ids(operation.intent())):
+        operation.journal.write(_BOOT_IDS, StepState.BEGUN, **{_BOOT_IDS: boot_ids})
     try:
         yield
     except OtherKeys as problem:
@@ -55,6 +62,16 @@ def _host_with_new_data(intent: Intent, name: str) -> MemberHost | None:
     return next((host for host in intent.hosts if host.name == name), None)
 
 
+def _read_boot_ids(intent: Intent) -> dict[str, str]:
+    """By name, for the members that join a running cluster."""
+    boot_ids = {}
+    for host in () if intent.is_new_cluster else intent.hosts:
+        if _host_with_new_data(intent, host.name) and supervisor_of(host).is_data_reachable_while_running:
+            with suppress(Problem):  # the step that needs this host reports it
+                boot_ids[host.name] = boot_id(machine_of(host))
+    return boot_ids
+
+
 def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -> None:
     cluster, output = operation.cluster, operation.runtime.output
     members = cluster.probe()
@@ -62,14 +79,17 @@ def _withdraw(operation: Operation[Any], host: MemberHost, problem: OtherKeys) -
     followers = [member for member in members if member.role == "follower" and member.name != host.name]
     check_same_keys(cluster, *filter(gate.is_in_quorum, followers))
 
-    is_from_leader = not operation.intent().is_new_cluster
+    has_booted = operation.journal.facts.get(_BOOT_IDS, {}) != _read_boot_ids(operation.intent())
+    is_from_leader = not operation.intent().is_new_cluster and not has_booted
     repair: Operate = RecoverMember(host.name)
     if is_from_leader:
         output.add_note("wrong-keys.from-leader")
         repair = Reset(cluster.leader().name)
     problem.suggest(repair.line)
-    if all(member.name != host.name for member in members):
-        return  # `member add` has removed its learner
+    if all(member.name != host.name for member in members):  # `member add` has removed its learner
+        if has_booted:
+            problem.suggest(operation.command_line)
+        return
     supervisor = supervisor_of(host)
     if not supervisor.is_data_reachable_while_running:  # Kubernetes would start the pod again
         output.add_note("wrong-keys.serves", member=host.name)

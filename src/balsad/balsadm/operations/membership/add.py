@@ -35,7 +35,12 @@ from balsad.balsadm.operations.engine.cluster_record import record_progress
 from balsad.balsadm.operations.engine.gate import require_healthy
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange, report_forced_members
-from balsad.balsadm.operations.engine.joining import free_replayed_history, refuse_dropped_writes, restart_for_logins
+from balsad.balsadm.operations.engine.joining import (
+    free_replayed_history,
+    persist_received_db,
+    refuse_dropped_writes,
+    restart_for_logins,
+)
 from balsad.balsadm.operations.engine.observation import await_healthy
 from balsad.balsadm.operations.engine.same_keys import check_same_keys, require_leader_revision
 from balsad.balsadm.operations.engine.steps import Outcome, Step
@@ -329,6 +334,7 @@ class AddMember(MembershipChange[AddPlan]):
         with self._removing_learner_on_failure():
             self._require_listed()
             self._await_caught_up()  # it may have failed since an interrupted run
+            persist_received_db(self.plan.installation.host)
             require_leader_revision(cluster, self.plan.member_id, self.plan.installation.host.name)
             self._require_peer_ports()
             self._require_release()
