@@ -28,8 +28,9 @@ from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.delegation import ChosenContext
 from balsad.balsadm.invocation.recovery import Recovery
+from balsad.balsadm.invocation.repairs.interrupted import interrupted_creation
 from balsad.balsadm.operations.membership.addresses import normalize_destination
-from balsad.balsadm.output.report import Faults, Headline, Report
+from balsad.balsadm.output.report import Faults, Headline, NextStep, Report
 from balsad.balsadm.survey.readings.host import HostAccess
 from balsad.balsadm.survey.table.actions import Operate
 from balsad.balsadm.survey.table.member_condition import Answers
@@ -162,6 +163,9 @@ class _Terminal:
     def hand_over(self, report: Examination, situation: Situation, *, has_failed: bool) -> None:
         if situation != self._offered:
             self.output.show(self._report.hand_over(report.facts, situation, has_failed=has_failed))
+        if situation.id is SituationId.NOT_FOUND and (command := interrupted_creation()) is not None:
+            self.output.show(Report(next_steps=[NextStep.of("situation.interrupted", command)]))
+            situation = replace(situation, command=command)
         if has_failed:
             situation = persisting(report.facts, situation)
         facts = {"situation": situation.fields}

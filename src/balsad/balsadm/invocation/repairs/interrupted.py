@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 
 from balsad.balsadm.base.journal import unfinished
+from balsad.balsadm.base.next_command import NextCommand
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.state_dir import state_dir
+from balsad.balsadm.base.state_dir import state_dir, state_root
+from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
+from balsad.balsadm.operations.engine.steps import COMMAND_LINE
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.texts import Note
 
@@ -32,6 +36,15 @@ def abandon_operation(launcher: Launcher) -> None:
         runner.abandon(journal)
     else:
         _report_none(context)
+
+
+def interrupted_creation() -> NextCommand | None:
+    """The command that resumes an interrupted `cluster create`, whose cluster may not be in the cluster file yet."""
+    with suppress(OSError):  # the survey reports journals that cannot be read
+        for journal in unfinished(os.path.join(state_root(os.environ), "repairs")):
+            if journal.facts.get("kind") == "cluster-create" and not journal.is_held:
+                return decode_command(journal.facts.get(COMMAND_LINE) or "")
+    return None
 
 
 def _report_none(context: Context) -> None:
