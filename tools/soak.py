@@ -102,6 +102,10 @@ PARTS: Final = (
         ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 30, (
             "tests/e2e/operator/test_operator_pods.py",
         )),
+        ("power", "a power cut after each step of each operation, on one host and on all", 15, (
+            "tests/e2e/operator/test_operator_power.py",
+            "tests/integration/balsadm/operations/test_interop_lost_work_files.py",
+        )),
         ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 45, ("tests/e2e/operator",)),
         ("balsadm", "repairs, backups and guards with real processes", 40, ("tests/integration/balsadm",)),
         ("other", "the server, the clients, the packages and the simulator", 20, ("tests",)),
@@ -199,6 +203,9 @@ PARTS: Final = (
         "tests/integration/balsadm/doctor/test_interop_balsadm_doctor.py",
         "tests/integration/balsadm/demo/test_interop_demo.py",
     ), workers=1),
+    Part("power", "a power cut after each step of each operation, on etcd 3.5, 3.7 and balsad", 60, (
+        "tests/e2e/operator/test_operator_power.py",
+    )),
     Part("guard", "automatic repairs: 20,000 simulated fault scenarios, and fault sequences on real clusters", 90, (
         "tests/robustness/models/test_guard_model.py",
         "tests/e2e/balsadm/test_interop_guard_actions.py",

@@ -6,13 +6,14 @@ continues on m1. tests/kit/hosts/interruptions.py has the faults, and the oracle
 
 from __future__ import annotations
 
+import re
 import sys
 from functools import partial
 
 from tests.e2e.operator.scenario_membership import members_flag, next_address, renumber
 from tests.kit.hosts.interruptions import EACH_STEP, RECOVER, Fault, PowerCluster, Trial
 from tests.kit.hosts.power_hosts import PowerHost, cut_power
-from tests.kit.hosts.tls_cluster import DATA_DIR, run_scenarios
+from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, run_scenarios
 from tests.kit.hosts.upgrades import release_dir
 from tests.kit.waiting import TIMEOUT_S
 
@@ -47,6 +48,10 @@ def settle(cluster):
     cluster.assert_no_write_lost()
 
 
+def read_cluster_id(cluster):
+    return cluster.request(lambda client: client.kv.get("a", timeout=TIMEOUT_S)).header.cluster_id
+
+
 def damage(host):
     """Its member cannot start again. An emptied one could, after a boot, and might found another cluster."""
     files = f"{DATA_DIR}/member/snap/db {DATA_DIR}/member/wal/*.wal"
@@ -79,13 +84,41 @@ def member(cluster, trial):
     trial(cluster).run(f"{RECOVER} member etcd02")
 
 
+class AfterSnapshot(Trial):
+    """The new member's host is cut as soon as it serves. No later write syncs its disk."""
+
+    def choose_victims(self, moment):
+        if moment == "make-data:done":  # balsadm's own host, which has the archive
+            return [self.host]
+        self.cluster.wait_until_serving()
+        return [self.cluster.hosts[1]]
+
+
+def snapshot(cluster, trial):
+    """etcd does not sync the rename with which it adopts the leader's snapshot."""
+    for host in cluster.hosts:
+        host.run(f"sed -i 's/--name=/--snapshot-count=2 &/' {UNIT}; systemctl daemon-reload")
+        host.flush()
+    cluster.restart_all()
+    settle(cluster)
+    cluster.restart_all()  # the members forget their logs
+    cluster.wait_until_serving()
+    damage(cluster.hosts[1])
+    cluster_id = read_cluster_id(cluster)
+    own = AfterSnapshot(cluster, **trial.keywords)
+    own.has_load = False
+    own.run(f"{RECOVER} member etcd02")
+    assert read_cluster_id(cluster) == cluster_id, "the cluster was rebuilt"
+    assert any("sending merged snapshot" in host.run("journalctl -u etcd") for host in cluster.hosts)
+
+
 def restore(cluster, trial):
     settle(cluster)
     first = cluster.hosts[0]
     first.run(cluster.shell_line("balsadm backup run --target /srv/backups --no-proof < /dev/null"))
     first.flush()
     own = trial(cluster)
-    own.discarded_cluster_id = cluster.request(lambda client: client.kv.get("a", timeout=TIMEOUT_S)).header.cluster_id
+    own.discarded_cluster_id = read_cluster_id(cluster)
     own.run("balsadm restore latest --target /srv/backups")
 
 
@@ -109,6 +142,9 @@ def move(cluster, trial):
 
 def new_addresses(cluster, trial):
     settle(cluster)
+    for old in [host.address for host in cluster.hosts]:
+        for host in cluster.hosts:  # Each resume would otherwise wait for ARP several times.
+            host.run(f"ip route add unreachable {old}")
     for host in cluster.hosts:
         renumber(host)
     trial(cluster).run(f"{RECOVER} quorum {members_flag(cluster)}")
@@ -131,15 +167,17 @@ def restart(cluster, trial):
 
 def upgrade(cluster, trial):
     trial(cluster).run(f"balsadm upgrade --to {release_dir('3.6')}")
-    for url in cluster.urls:
-        status = cluster.request(lambda client: client.maintenance.status(timeout=TIMEOUT_S), [url])
-        print(url, status.version)
+    read_status = partial(cluster.request, lambda client: client.maintenance.status(timeout=TIMEOUT_S))
+    versions = sorted(read_status([url]).version[:3] for url in cluster.urls)
+    assert versions == ["3.5", "3.6", "3.6"], "one is held for a rollback"
 
 
 def protect(cluster, trial):
     """It has no journal, so the operator repeats it."""
     command = "balsadm protect prod --target /srv/backups --encrypt"
-    trial(cluster, first_aid=command).run(command)
+    own = trial(cluster, first_aid=command)
+    own.at = re.compile(f"{own.at.pattern}|write:/etc/.*")
+    own.run(command)
     cluster.hosts[0].wait("systemctl is-active balsad-guard-prod")
     cluster.hosts[0].run(cluster.shell_line("balsadm backup verify latest < /dev/null"))
 
@@ -157,7 +195,9 @@ def create(cluster, trial):
         host.run("chmod o+x /root")  # this test's programs may be below it
         host.flush()
     hosts = ",".join(f"{cluster.name(host)}={host.address}" for host in cluster.hosts)
-    Creation(cluster, **trial.keywords).run(f"balsadm cluster create prod --hosts {hosts} --from {release_dir('3.5')}")
+    own = Creation(cluster, **trial.keywords)
+    own.has_load = False  # it has no certificate yet
+    own.run(f"balsadm cluster create prod --hosts {hosts} --from {release_dir('3.5')}")
 
 
 create_one = create

@@ -22,7 +22,6 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from enum import Enum, auto
-from pathlib import Path
 
 from balsad.errors import RequestError
 from tests.kit.clusters.settling import ELECTION_MS, HEARTBEAT_MS
@@ -36,6 +35,8 @@ from tests.kit.waiting import TIMEOUT_S
 RECOVER = "balsadm recover"
 _RESUME = "balsadm recover resume"
 _READS = "balsadm (doctor|status)"
+_PROGRESS = "\f"
+"""Marks a moment in the output. The advice before the last one is outdated."""
 EXIT = "exit"
 """The moment at which the operation has ended with exit code 0."""
 EACH_STEP = rf"(?!end:).*:done|{EXIT}"
@@ -109,6 +110,7 @@ class Trial:
         """Those at which the fault has struck."""
         self.discarded_cluster_id = 0
         """The cluster whose later writes a restore gives up."""
+        self.has_load = True
         self._writes: dict[bytes, tuple[int, int]] = {}
 
     def run(self, command: str) -> None:
@@ -151,7 +153,9 @@ class Trial:
 
     def _choose(self, output: str) -> str:
         """The first printed command that changes something. The operator would rather resume than abandon."""
-        advice = [line for line in applicable_commands(output, self.facts) if not re.match(_READS, line)]
+        printed = applicable_commands(output.rpartition(_PROGRESS)[2], self.facts)
+        assert printed, f"no command to continue with:\n{output}"
+        advice = [line for line in printed if not re.match(_READS, line)]
         return _RESUME if _RESUME in advice else next(iter(advice), RECOVER)
 
     def _type(self, command: str) -> tuple[int | None, str]:
@@ -169,6 +173,7 @@ class Trial:
                     continue
                 moment = text.removeprefix(MARK).strip()
                 counts[moment] += 1
+                lines.append(_PROGRESS)
                 victims = self._strike(moment if counts[moment] == 1 else f"{moment}#{counts[moment]}")
                 if self.host in victims:
                     return None, "".join(lines)
@@ -181,7 +186,7 @@ class Trial:
         if moment in self.moments or not self.at.fullmatch(moment):
             return []
         self.moments.append(moment)
-        victims = self._victims(moment)
+        victims = self.choose_victims(moment)
         print(f"{time.strftime('%X')} --- {moment}: {self.fault.name}, {[host.name for host in victims]}", flush=True)
         if self.fault is Fault.KILL:
             self.host.run("pkill -KILL -f 'programs[.]stepped_repair'", check=False)  # in the host's PID namespace
@@ -194,7 +199,7 @@ class Trial:
             assert not changed, f"not on the disk of {host.name} at {moment}: {sorted(changed)}"
         return victims
 
-    def _victims(self, moment: str) -> list[PowerHost]:
+    def choose_victims(self, moment: str) -> list[PowerHost]:
         hosts = list(dict.fromkeys([*self.cluster.hosts, *self.cluster.spares]))
         if self.fault is not Fault.ONE:
             return hosts if self.fault is Fault.ALL else [self.host]
@@ -214,7 +219,7 @@ class Trial:
                     self._writes[key] = (header.cluster_id, header.revision)
 
         thread = threading.Thread(target=write, daemon=True)
-        if Path(self.cluster.local["cert"]).exists():
+        if self.has_load:
             thread.start()
         try:
             yield

@@ -18,6 +18,7 @@ EXPECTED = (
     r"BALSAD_RAFT_CASES",  # etcd's raft test data is not part of this repository
     r"^Kubernetes' tests are not built",  # a large Go build, made by hand: python -m tests.kit.judges kubernetes
     r"^this machine has no IPv6",
+    r"^power cuts need loop devices",  # a container may have none
     r"^the kernel offers this user no CPU counter",
     r"^the name of this machine is no loopback address",
     r"^compiled modules ",  # tests that replace a part of a compiled module; they run on the pure Python build

@@ -32,6 +32,7 @@ def sync_and_wait(path):
 
 
 if __name__ == "__main__":
+    sys.argv[0] = os.path.join(os.path.dirname(sys.executable), "balsadm")  # `protect` installs this program
     control = os.dup(0)
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     write, Journal.write = Journal.write, write_and_wait

@@ -1,0 +1,45 @@
+"""Power cuts on systemd hosts whose disks are loop devices. scenario_power.py explains the names of the scenarios."""
+
+import pytest
+
+from tests.kit.hosts import power_hosts
+from tests.kit.hosts.tls_cluster import play
+from tests.kit.processes.variants import soak
+
+SCENARIOS = "tests.e2e.operator.scenario_power"
+OPERATIONS = (
+    *("rebuild", "small_rebuild", "member", "restore", "new_addresses"),
+    *("create", "add", "remove", "move", "renew", "restart", "upgrade", "protect"),
+)
+pytestmark = [pytest.mark.slow, pytest.mark.long]
+
+
+@pytest.fixture(autouse=True)
+def require_loop_devices():
+    if reason := power_hosts.why_not():
+        pytest.skip(reason)
+
+
+def test_a_power_cut_loses_what_was_not_synced(tmp_path):
+    play(SCENARIOS, "control", tmp_path)
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        "rebuild@ALL@make-all:done|place-all:done",
+        "snapshot@ALL@make-data:done|compare:begun",
+        *soak("snapshot@ALL@exit"),
+        "create_one@ALL@plan:done|exit",
+    ],
+)
+def test_an_operation_survives_a_power_cut(scenario, tmp_path):
+    play(SCENARIOS, scenario, tmp_path)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("server", ["3.5", *soak("3.7", "balsad", release=False)])
+@pytest.mark.parametrize("fault", ["ALL", "ONE"])
+@pytest.mark.parametrize("operation", OPERATIONS)
+def test_an_operation_survives_a_power_cut_after_each_step(operation, fault, server, tmp_path):
+    play(SCENARIOS, f"{operation}@{fault}", tmp_path, server="3.5" if operation == "upgrade" else server)
