@@ -41,7 +41,7 @@ class SettledRecord:
     rebuild: RebuildRecord | None = None
     """The plan of that rebuild. None if it is damaged, and in the records of releases up to 0.6.0."""
     is_control_plane_restarted: bool = False
-    """Whether Kubernetes was restarted on this host since that rebuild. Other hosts never set it."""
+    """Whether Kubernetes was restarted on this host since that rebuild, or needs no restart."""
 
     def encode(self) -> bytes:
         rebuild = None if self.rebuild is None else encode_rebuild(self.rebuild)

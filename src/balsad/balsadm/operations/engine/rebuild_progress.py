@@ -30,6 +30,8 @@ def record_membership(output: Reporter, intent: Intent, baseline: Baseline) -> N
     def update(host: MemberHost) -> Problem | None:
         try:
             stop_waiting(host, voters, removed)
+            if host in intent.hosts:  # a control plane that the plan has not restarted was not running
+                record_control_plane_restart(host)
         except Problem as problem:
             return problem
         return None
