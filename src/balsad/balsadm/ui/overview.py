@@ -26,6 +26,7 @@ from balsad.errors import PermissionDeniedError, RequestError
 CALL_S: Final = 3.0
 RENEW_S: Final = 5
 FINDINGS_SHOWN: Final = 3
+_LACKS_MEMBERS: Final = ("members-missing", "rebuild-unfinished")
 KINDS: Final[Mapping[str, str]] = {
     ClusterState.HEALTHY: "good",
     ClusterState.SINGLE: "good",
@@ -47,7 +48,7 @@ async def page(visit: Visit) -> Page:
         await visit.source.refine_health(members)
     status = cluster_status(members)
     checked = None if visit.source is None else await visit.source.findings(f"{status.state} {status.alive}")
-    if checked is not None and any(finding["id"] == "members-missing" for finding in checked.findings):
+    if checked is not None and any(finding["id"] in _LACKS_MEMBERS for finding in checked.findings):
         status = replace(status, state=LOWERED_STATES.get(ClusterState(status.state), status.state))
     facts = {"alive": status.alive, "count": status.count, "may_fail": status.may_fail, "leader": status.leader}
     body = join(
