@@ -122,6 +122,7 @@ class LaterMembers:
         record = Path(rebuild.journal.path(RECORD_NAME)).read_bytes()
         write_empty_archive(archive, member_id, leader.cluster_id, series, record)
         rebuild.runtime.data_gate.place_on_empty_host(host, archive)
+        rebuild.journal.discard(archive_name(host.name))
         return member_id
 
     def _retire_own_learner(self, host: MemberHost) -> None:
