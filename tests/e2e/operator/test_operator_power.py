@@ -43,3 +43,21 @@ def test_an_operation_survives_a_power_cut(scenario, tmp_path):
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_an_operation_survives_a_power_cut_after_each_step(operation, fault, server, tmp_path):
     play(SCENARIOS, f"{operation}@{fault}", tmp_path, server="3.5" if operation == "upgrade" else server)
+
+
+# After a fault, the next run has its journal on the other host. So each moment needs a cluster of its own.
+BEFORE_JOINS = [f"{step}:done" for step in ("plan", "stage-all", "stop-all", "fetch-source", "apply-log", "make-all")]
+DURING_JOINS = ["place-all:done", *(f"join-all:begun#{number}" for number in range(2, 6)), "join-all:done"]
+MEMBER_STEPS = [f"{step}:done" for step in ("plan", "stop-member", "exchange", "make-data", "place-data")]
+MOMENTS = {"rebuild": [*BEFORE_JOINS, *DURING_JOINS, "compare-all:done"], "member": MEMBER_STEPS}
+
+
+def test_another_host_finishes_a_rebuild_that_was_killed_during_a_join(tmp_path):
+    play(SCENARIOS, "rebuild@KILL@join-all:begun#2@m3", tmp_path)
+
+
+@pytest.mark.soak(release=False)
+@pytest.mark.parametrize("fault", ["KILL", "ALL"])
+@pytest.mark.parametrize(("operation", "moment"), [(name, moment) for name in MOMENTS for moment in MOMENTS[name]])
+def test_another_host_continues_after_each_step(operation, moment, fault, tmp_path):
+    play(SCENARIOS, f"{operation}@{fault}@{moment}@m3", tmp_path)
