@@ -64,6 +64,13 @@ STARTED_FIRST = (
 """Tests that take tens of seconds start first, so that the run does not end with one busy worker."""
 
 
+@pytest.fixture
+def no_data_is_small(monkeypatch):
+    """A rebuild takes the route of real clusters: one member starts alone, and the others join."""
+    monkeypatch.setattr("balsad.balsadm.base.timing.TIMING.small_data_mib", 0)
+    monkeypatch.setenv("BALSAD_TIMING", os.environ["BALSAD_TIMING"] + ",small_data_mib=0")
+
+
 @pytest.fixture(autouse=True)
 def _restore_log_level():
     """A command that runs in the test's process sets the level, which would hide log records from later tests."""

@@ -11,6 +11,7 @@ import shutil
 import sys
 import time
 import traceback
+from dataclasses import replace
 from pathlib import Path
 from random import Random
 
@@ -26,6 +27,8 @@ SITES = {"threads": thread_site, "real": real_site}
 SETTINGS = {"": SHORT_LOG, "botched": {**SHORT_LOG, "quota-backend-bytes": 64 << 20}}
 """Of the members, by variant."""
 TASK_COUNT = 2
+SHARE_OF_REAL_ROUTE = 2 / 3
+"""The data is always small. These seeds rebuild as if it were not."""
 
 
 def play(kind, seed, directory, variant):
@@ -35,6 +38,10 @@ def play(kind, seed, directory, variant):
     directory.mkdir()
     try:
         with SITES[kind](directory, random, settings=SETTINGS.get(variant, {})) as site:
+            if variant not in PLANTED and Random(f"route {seed}").random() < SHARE_OF_REAL_ROUTE:
+                print("== a rebuild starts one member first")
+                timing = f"{site.workstation.timing},small_data_mib=0"
+                site = site._replace(workstation=replace(site.workstation, timing=timing))
             if planted := PLANTED.get(variant):
                 RandomOperator(site, random, variant).play_planted(planted.task, planted.fault)
             elif variant == "botched":

@@ -16,13 +16,7 @@ from tests.kit.hosts.recover_hosts import operated
 from tests.kit.processes.variants import soak
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
-
-
-@pytest.fixture(autouse=True)
-def no_data_is_small(monkeypatch):
-    monkeypatch.setattr(TIMING, "small_data_mib", 0)
-    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0,small_data_mib=0")
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("no_data_is_small")]
 
 
 @contextmanager

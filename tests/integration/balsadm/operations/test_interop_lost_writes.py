@@ -37,7 +37,7 @@ from tests.kit.processes.servers import newest
 from tests.kit.processes.variants import soak
 from tests.kit.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("no_data_is_small")]
 
 
 @pytest.fixture(autouse=True)

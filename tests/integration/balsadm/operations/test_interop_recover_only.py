@@ -13,6 +13,7 @@ from tests.kit.hosts.recover_hosts import operated
 
 
 @pytest.mark.soak
+@pytest.mark.usefixtures("no_data_is_small")
 def test_an_excluded_member_does_not_serve_stale_data(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with operated(tmp_path, "3.7", monkeypatch) as cluster:
         for number in range(20):

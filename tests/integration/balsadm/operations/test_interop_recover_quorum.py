@@ -70,6 +70,7 @@ def test_recovering_a_lost_quorum_loses_no_acknowledged_write(
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.long
+@pytest.mark.usefixtures("no_data_is_small")
 def test_members_of_different_clusters_are_merged_into_one(
     kind: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -172,6 +173,7 @@ def test_a_restore_ends_the_discarded_timeline_and_never_reuses_revisions(
 
 
 @pytest.mark.long
+@pytest.mark.usefixtures("no_data_is_small")
 def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -38,14 +38,8 @@ from tests.kit.processes.variants import soak
 from tests.kit.programs.killed_repair import MOMENTS
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.long]
+pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("no_data_is_small")]
 STEPS = ["stage-all", "stop-all", "fetch-source", "apply-log", "make-all", "place-all", "join-all", "compare-all"]
-
-
-@pytest.fixture(autouse=True)
-def no_data_is_small(monkeypatch):
-    monkeypatch.setattr(TIMING, "small_data_mib", 0)
-    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0,small_data_mib=0")
 
 
 @pytest.fixture
