@@ -35,7 +35,8 @@ def test_truncating_the_log_at_the_known_commit_violates_the_invariants(monkeypa
 
     monkeypatch.setattr(rebuild, "apply_log", apply_until_commit)
 
-    assert any("linearizable" in violation for violation in lost_majority(13).violations)
+    # About one schedule in four has such a write, and each change of the member's timers makes other schedules.
+    assert any("linearizable" in violation for seed in range(18, 48) for violation in lost_majority(seed).violations)
 
 
 @pytest.mark.long
