@@ -15,7 +15,7 @@ from tests.e2e.operator import scenario_lifecycle
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.systemd_hosts import SystemdHost
 from tests.kit.hosts.tls_cluster import DATA_DIR, UNIT, TlsCluster, run_scenarios, server_command
-from tests.kit.waiting import TIMEOUT_S
+from tests.kit.waiting import TIMEOUT_S, wait_until
 
 # By the first scenario: the numbers of installed members and of empty hosts.
 HOSTS = {
@@ -23,6 +23,7 @@ HOSTS = {
     "grow_and_shrink": (1, 4),
     "grow_and_shrink_killed": (1, 4),
     "add_and_remove": (1, 1),
+    "add_over_failed_start": (1, 1),
     "replaced_program_is_not_copied": (1, 1),
     "move_to_another_server_is_undone": (1, 1),
     "majority_lost": (3, 2),
@@ -132,6 +133,21 @@ def failed_learner(cluster: TlsCluster) -> None:
     assert members(cluster) == before
     host.run("iptables -F OUTPUT")
     add(cluster)
+    assert_settled(cluster)
+
+
+def add_over_failed_start(cluster: TlsCluster) -> None:
+    """The host's etcd cannot join, because it is not listed. Each attempt leaves a db without keys."""
+    add(cluster)
+    host, member_dir = cluster.hosts[-1], f"{DATA_DIR}/member"
+    remove(cluster, host)
+    host.run(f"rm {member_dir}; systemctl start --no-block etcd")
+    wait_until(lambda: host.run(f"ls {member_dir}/snap 2> /dev/null || :").strip() == "db")
+
+    added = cluster.balsadm("member", "add", cluster.name(host), "--host", host.address, "--yes")
+
+    assert "failed-start-replaced" in finding_ids(added)
+    cluster.hosts.append(host)
     assert_settled(cluster)
 
 

@@ -17,6 +17,10 @@ def test_a_single_member_is_replaced_by_one_on_a_new_host(tmp_path: Path) -> Non
     play(SCENARIOS, "add_and_remove", tmp_path)
 
 
+def test_a_host_whose_etcd_fails_to_join_is_added(tmp_path: Path) -> None:
+    play(SCENARIOS, "add_over_failed_start", tmp_path)
+
+
 def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tmp_path: Path) -> None:
     server_command("3.7")  # skips the test without that release
     play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)

@@ -87,7 +87,8 @@ class DataCheck:
         """Check a member that has a process but does not serve. Files that are being written may only seem damaged."""
         is_explained = member.health in (Health.FOREIGN, Health.CORRUPT)  # its API already shows wrong data
         if member.health is Health.HUNG and not host.pod:
-            evidence = replace(evidence, waits_without_data=_presence(host) is DataState.MISSING)
+            with suppress(Problem):  # it then counts as hung
+                evidence = replace(evidence, waits_without_data=_presence(host) is DataState.MISSING)
         if is_explained or not self.depth.is_thorough or host.pod:
             return evidence
         try:
