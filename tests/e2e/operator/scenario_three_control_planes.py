@@ -14,6 +14,8 @@ from tests.kit.kubeadm.judge import CONFIG_MAPS, Judge
 from tests.kit.waiting import wait_until
 
 SNAPSHOT = "/var/tmp/nightly.db"
+FIRST_IS_ADDED = '"added_ids": *{"'
+FIRST_HAS_JOINED = r'"joined": *\["'
 
 
 def lead_from(cluster, leader):
@@ -68,7 +70,10 @@ def emptied_first(cluster, judge):
 
 
 def lost_majority(cluster, judge):
-    """The first member starts an empty cluster with its old IDs, and the second cannot join that."""
+    """The first member starts an empty cluster with its old IDs, and the second cannot join that.
+
+    The rebuild is interrupted once it has added the first member, and is finished on the host that still waits.
+    """
     first, second, third = cluster.hosts
     judge.create(third, CONFIG_MAPS, "before-the-loss")
     cluster.empty(first, second)
@@ -79,10 +84,30 @@ def lost_majority(cluster, judge):
     with cut_off(first):
         assert "control-plane-empty" in ids(cluster.balsadm(first, "recover", "--yes", "-w", "json", codes=(1,)))
     assert diagnosis(cluster, second) == diagnosis(cluster, third)
-    cluster.balsadm(first, "recover", "--from", third.name, "--yes")
+    cluster.balsadm(first, "recover", "--from", third.name, "--yes", codes=(4,), interrupt_at=FIRST_IS_ADDED)
+    assert "rebuild-unfinished" in ids(cluster.balsadm(second, "status", "-w", "json", codes=(1,)))
+    cluster.balsadm(second, "recover", "--yes")
 
     judge.require_working()
     assert "before-the-loss" in judge.config_maps(first)
+    cluster.balsadm(first, "recover", "--yes")  # it gives up the journal
+
+
+def interrupted_after_a_join(cluster, judge):
+    """The second member has joined, but its control plane was not restarted. The third host finishes the rebuild."""
+    first, second, third = cluster.hosts
+    for host in (second, third):  # an emptied member could join the survivor by itself
+        host.run("pkill -STOP -x etcd; for file in /var/lib/etcd/member/*/*; do yes | head -c 65536 > $file; done")
+    for host in (second, third):
+        host.run("pkill -KILL -x etcd")
+    cluster.balsadm(first, "recover", "--from", first.name, "--yes", codes=(4,), interrupt_at=FIRST_HAS_JOINED)
+
+    assert "rebuild-unfinished" in ids(cluster.balsadm(third, "doctor", "-w", "json", codes=(1,)))
+    restart, *_ = cluster.balsadm(third, "recover", "--yes", "-w", "json")["result"]["steps"]
+
+    assert restart["result"]["plan"] == [f"restart the control plane and the kubelet of {second.name}"]
+    judge.require_working()
+    cluster.balsadm(first, "recover", "--yes")  # it gives up the journal
 
 
 def emptied_after_upgrade(cluster, judge):

@@ -24,5 +24,10 @@ def test_three_control_planes_work_after_an_emptied_member_and_a_lost_majority(t
 
 
 @pytest.mark.soak
+def test_the_third_host_finishes_a_rebuild_and_restarts_the_remaining_control_planes(tmp_path):
+    run(tmp_path, "interrupted_after_a_join")
+
+
+@pytest.mark.soak
 def test_three_control_planes_work_after_rarer_disasters(tmp_path):
     run(tmp_path, "split_member", "emptied_after_upgrade", "kubeadm_reset", "restore_to_a_time", "replaced_host")

@@ -34,6 +34,7 @@ SLOW_S = 900.0
 """The deadline of whatever starts Kubernetes' programs, on a heavily loaded machine."""
 _COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 _PKI = "/etc/kubernetes/pki/etcd"
+_NEW_JOURNALS = "find /var/lib/balsad/repairs -name journal.jsonl -newer /run/began"
 _TOKEN = "abcdef.0123456789abcdef"
 _CERTIFICATE_KEY = "0" * 64
 _TIMEOUTS = dict.fromkeys(
@@ -187,10 +188,18 @@ class ControlPlanes:
         for host in hosts:
             host.run("rm -rf /var/lib/etcd/member; pkill -KILL -x etcd || :")
 
-    def balsadm(self, host, *arguments, codes=(0,)):
-        """Run balsadm on a host, without a cluster file. Returns its output, parsed if it is JSON."""
-        began = time.monotonic()
-        done = host.finish(shlex.join(["balsadm", *arguments]) + " < /dev/null", timeout_s=2 * SLOW_S)
+    def balsadm(self, host, *arguments, codes=(0,), interrupt_at=""):
+        """Run balsadm on a host, without a cluster file. Returns its output, parsed if it is JSON.
+
+        It gets Ctrl+C once a line of its journal matches the pattern `interrupt_at`.
+        """
+        began, line = time.monotonic(), shlex.join(["balsadm", *arguments]) + " < /dev/null"
+        if interrupt_at:
+            host.run("touch /run/began")
+            has_line = f"grep -qs {shlex.quote(interrupt_at)} /dev/null $({_NEW_JOURNALS})"
+            watch = f"while kill -0 $$ && ! {has_line}; do sleep 0.1; done; kill -INT $$"
+            line = f"({watch}) > /dev/null 2>&1 & exec env --default-signal=INT {line}"
+        done = host.finish(line, timeout_s=2 * SLOW_S)
         print(f"{host.name}$ balsadm {' '.join(arguments)}  # exit {done.returncode}, {time.monotonic() - began:.0f} s")
         print(done.stderr + done.stdout[:3000], flush=True)
         assert done.returncode in codes, describe(done)
