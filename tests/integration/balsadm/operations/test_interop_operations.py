@@ -486,7 +486,7 @@ def test_no_idle_connection_delays_the_stop_of_a_member(single, monkeypatch, com
 
 
 def test_a_disk_that_fills_during_the_transfer_stops_no_member(cluster, before, monkeypatch):
-    monkeypatch.setattr(TIMING, "small_data_mib", 8)  # only then is a db sent to the hosts
+    monkeypatch.setenv("BALSAD_TIMING", "observe_s=0,small_data_mib=8")  # only then is a db sent to the hosts
     pids = [host.pid_path.read_text() for host in cluster.hosts]
     before(Upload, "commit", lambda: monkeypatch.setattr(data_transfer, "free_bytes", lambda *_: 1 << 20))
 
