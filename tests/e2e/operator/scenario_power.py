@@ -72,6 +72,30 @@ def rebuild(cluster, trial):
     trial(cluster).run(f"{RECOVER} --from etcd01")
 
 
+class LateSurvivor(Trial):
+    """The emptied members boot first, and found a cluster of their own."""
+
+    def boot(self, host):
+        super().boot(host)
+        if host is self.cluster.hosts[1]:
+            self.cluster.request(lambda client: client.kv.get("a", timeout=TIMEOUT_S), self.cluster.urls[1:])
+
+    def choose_victims(self, moment):
+        return self.cluster.hosts[::-1]
+
+
+def emptied(cluster, trial):
+    """That cluster has no write, so the resume does not ask again."""
+    settle(cluster)
+    for host in cluster.hosts[1:]:
+        host.run(f"systemctl stop etcd; rm -r {DATA_DIR}/member")
+        host.flush()
+    own = LateSurvivor(cluster, **trial.keywords)
+    own.has_load = False
+    own.run(f"{RECOVER} --from etcd01")
+    assert own.commands[1:] == [RECOVER]
+
+
 def small_rebuild(cluster, trial):
     """All members start at once."""
     cluster.timing = cluster.timing.replace("small_data_mib=0", "small_data_mib=64")

@@ -29,7 +29,7 @@ def test_a_power_cut_loses_what_was_not_synced(tmp_path):
     [
         "rebuild@ALL@make-all:done|place-all:done",
         "snapshot@ALL@make-data:done|compare:begun",
-        *soak("snapshot@ALL@exit"),
+        *soak("snapshot@ALL@exit", "emptied@ALL@make-all:done"),
         "create_one@ALL@plan:done|exit",
     ],
 )

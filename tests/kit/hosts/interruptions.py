@@ -111,6 +111,7 @@ class Trial:
         self.discarded_cluster_id = 0
         """The cluster whose later writes a restore gives up."""
         self.has_load = True
+        self.commands: list[str] = []
         self._writes: dict[bytes, tuple[int, int]] = {}
 
     def run(self, command: str) -> None:
@@ -160,6 +161,7 @@ class Trial:
 
     def _type(self, command: str) -> tuple[int | None, str]:
         """The exit code and the output of a command. It has no code if the fault has ended it."""
+        self.commands.append(command)
         program, *arguments = shlex.split(command)
         line = f"{command} --yes" if program == "balsadm" and asks_for_confirmation(arguments) else command
         print(f"{time.strftime('%X')} {self.host.name}$ {line}", flush=True)
@@ -194,10 +196,13 @@ class Trial:
         listings = [host.listing() for host in victims]
         cut_power(victims)
         for host, before in zip(victims, listings, strict=True):
-            host.boot()
+            self.boot(host)
             changed = {path for path, _ in before.items() ^ host.listing().items() if not _MAY_CHANGE.search(path)}
             assert not changed, f"not on the disk of {host.name} at {moment}: {sorted(changed)}"
         return victims
+
+    def boot(self, host: PowerHost) -> None:
+        host.boot()
 
     def choose_victims(self, moment: str) -> list[PowerHost]:
         hosts = list(dict.fromkeys([*self.cluster.hosts, *self.cluster.spares]))

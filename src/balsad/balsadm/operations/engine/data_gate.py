@@ -254,6 +254,8 @@ class DataGate:
         positions = read_positions(hosts, or_ask=None if are_stopped else self._cluster)
         kept = displacement.kept(hosts, positions)
         serving = [] if are_stopped else self._serving(hosts, positions)
+        if PLAN in self._journal.done and _is_empty_cluster(serving, kept, len(displacement.hosts)):
+            serving = []  # If it accepts a write before its stop, that is refused as unannounced.
         keys = self._announced.keys
         if compares_keys:  # only for a plan: it takes too long to repeat while the members are stopped
             keys, self._unread, self._digests = compare_displaced(
@@ -321,6 +323,12 @@ class DataGate:
     def _crashes(self, host: MemberHost, pid: str) -> bool:
         """Whether the process ends soon. Its watch is kept, so that the next assessment does not wait again."""
         return self._watches.setdefault((host.name, pid), ProcessWatch(host, pid)).crashes_soon()
+
+
+def _is_empty_cluster(serving: Sequence[DataPosition], kept: Kept, size: int) -> bool:
+    """Whether a majority without any write serves, as when emptied members boot and found a cluster of their own."""
+    empty = [position for position in serving if not position.has_writes and not position.is_reported]
+    return len(empty) >= quorum_of(size) and all(position in empty or kept.follows(position) for position in serving)
 
 
 def _with_majority(
