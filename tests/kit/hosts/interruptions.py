@@ -43,6 +43,7 @@ EACH_STEP = rf"(?!end:).*:done|{EXIT}"
 _MAY_CHANGE = re.compile(
     r"/member$"  # a server that starts without data creates it
     r"|/repair\.[^/]*/db\.[^/]*\.[0-9a-f-]{36}$"  # a patched db is made again after a boot
+    r"|/repair\.[^/]*/patch\.\d+"  # its temporary files, which are removed with their directory
     r"|^/var/lib/balsad/(?!repairs/2|backups?$)"  # locks of this machine, and the working files of a running guard
 )
 

@@ -60,6 +60,7 @@ patch_db() {
     # The script of an interrupted run may still be at work here, so each has its own names.
     patch="$work/patch.$$" part="$work/db.part-$$" own="$data/member/snap/db"
     trap 'rm -rf "$patch" "$part"' EXIT
+    rm -rf "$patch"  # a power cut can bring back that of a process with the same ID
     mkdir "$patch"
     cat > "$patch/archive"
     gzip -t < "$patch/archive"
