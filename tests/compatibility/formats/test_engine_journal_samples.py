@@ -297,3 +297,11 @@ def test_plans_have_the_database_that_is_staged_on_the_hosts(tmp_path: Path) -> 
 
     assert (rebuild.db_id, rebuild.stages_first, rebuild.applied_log[0]) == ("16384-b230de1d", True, 4)
     assert (member.db_id, member.has_own_seed) == ("20512-04ff1a67", False)
+
+
+def test_a_line_with_boot_ids_completes_no_step(tmp_path: Path) -> None:
+    (tmp_path / FILE).write_bytes((FIELD_SAMPLES / "boot-ids.jsonl").read_bytes())
+
+    journal = Journal(str(tmp_path)).read()
+
+    assert (journal.facts, journal.done) == ({"boot_ids": {"m2": "5b0c2f0e-6d53-4c7b-9a41-0f3f6f1d8a27"}}, set())

@@ -87,7 +87,7 @@ def test_the_replacement_of_a_member_makes_its_archive_again(damage, tmp_path, m
 
 @pytest.mark.parametrize(
     ("command", "step", "damage"),
-    [("restore", 3, "missing"), *soak(("restore", 1, "empty"), ("restore", 3, "cut"), ("space", 2, "empty"))],
+    [("restore", 3, "missing"), *soak(("restore", 1, "empty"), ("restore", 3, "cut"), ("space", 1, "empty"))],
 )
 def test_what_cannot_be_made_again_is_named_with_the_way_out(command, step, damage, tmp_path, monkeypatch):
     with operated(tmp_path, "3.6", monkeypatch, size=1) as cluster:
