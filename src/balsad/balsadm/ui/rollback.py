@@ -257,6 +257,8 @@ def _result(texts: Texts, shown: Shown, keys: OldKeys, failure: Problem | None) 
             *(Finding(id="changed-meanwhile", about=plain(key), remedy="") for key in outcome.changed),
             *stranded_findings(keys.objects.layout, outcome.stranded),
             *(Finding(id="object-vanished", about=plain(key), remedy="") for key in outcome.vanished),
+            # The plan is no longer on the screen, and these say which applications to restart.
+            *(finding for finding in shown.findings if finding.id.startswith("leases-")),
         ],
     )
     if keys.may_be_cached:

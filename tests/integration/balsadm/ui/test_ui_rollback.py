@@ -39,6 +39,15 @@ def test_the_page_refuses_to_fill_the_quota_and_counts_and_undoes_a_partial_resu
             confirm(pages.ask(re.search(r'href="(/rollback[^"]+)"', result)[1], **headers))
             assert [member.get(f"/app/{name}") for name in ("a", "b", "c", "later")] == [b"new"] * 2 + [b"client"] * 2
 
+            with Client([member.endpoint]) as client:
+                for key, ttl_s in {"/services/short": 60, "/services/long": 600}.items():
+                    revision = client.kv.put(key, "up", lease=client.lease.grant(ttl_s).ID).header.revision
+                for key in ("/services/short", "/services/long"):
+                    client.kv.delete(key)
+            result = confirm(pages.ask(f"/rollback?prefix=/services/&to={revision}", **headers))
+            assert "The lease of /services/short has not expired" in result
+            assert "returns with its lease: /services/long" in result
+
             revisions = [member.put(f"/orders/{number}", "x" * 100_000) for number in range(12)]
             member.call(lambda client: client.kv.delete("/orders/", prefix=True))
             member.call(lambda client: client.maintenance.defragment())  # the size then includes all writes
