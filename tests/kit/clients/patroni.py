@@ -150,6 +150,17 @@ class Node:
         except psycopg.Error:
             return None
 
+    @contextlib.contextmanager
+    def slow_shutdown(self) -> Iterator[None]:
+        """Meanwhile, PostgreSQL cannot finish a shutdown, as if its last checkpoint took long."""
+        [(pid,)] = self.query("select pid from pg_stat_activity where backend_type = 'checkpointer'")
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
+
     @property
     def is_primary(self) -> bool:
         return self.query("select pg_is_in_recovery()") == [(False,)]

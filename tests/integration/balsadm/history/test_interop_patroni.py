@@ -1,5 +1,6 @@
 """Real Patroni fails over, and etcd then goes back to before that, while the old primary lags."""
 
+import contextlib
 import shutil
 
 import pytest
@@ -43,7 +44,9 @@ def test_a_rollback_and_a_restore_to_before_a_failover_lose_no_row(tmp_path, mon
                 assert load.writers == [old.name, new.name], service.logs()
 
 
-def test_a_total_loss_with_a_snapshot_from_before_a_failover_loses_no_row(tmp_path, monkeypatch):
+@contextlib.contextmanager
+def after_a_failover(tmp_path, monkeypatch):
+    """`snapshot.db` names the old primary as the leader. It is now a standby, and lags. No row may be lost."""
     with (
         operated(tmp_path, "3.5", monkeypatch) as cluster,
         patroni([host.client_url for host in cluster.hosts], None) as service,
@@ -54,15 +57,43 @@ def test_a_total_loss_with_a_snapshot_from_before_a_failover_loses_no_row(tmp_pa
         new = service.fail_over()
         service.stop_replication()
         load.wait_for_rows()
-        for host in cluster.hosts:
-            host.kill()
-            shutil.rmtree(host.data_dir / "member")
-        # Without a leader key, Patroni elects among the nodes that respond. A primary restarts when it is demoted.
+
+        yield cluster, service, old, new
+
+        load.wait_for_rows(ROWS_OF_A_TTL)
+        load.assert_intact()
+        assert load.writers == [old.name, new.name], service.logs()
+
+
+def lose_all_data(cluster):
+    for host in cluster.hosts:
+        host.kill()
+        shutil.rmtree(host.data_dir / "member")
+
+
+def test_a_total_loss_does_not_promote_the_leader_of_the_snapshot(tmp_path, monkeypatch):
+    with after_a_failover(tmp_path, monkeypatch) as (cluster, service, _, new):
+        lose_all_data(cluster)
+        # Both nodes take part in the election. The next test has a primary that is still restarting.
         service.until(lambda: new.query("select pg_is_in_recovery()") == [(True,)], "the primary is demoted")
 
         done = balsadm("restore", tmp_path / "snapshot.db", "--yes", "-w", "json")
 
         assert (done.code, done.json["result"]["leased"] >= 1) == (0, True), done.out + done.error
-        load.wait_for_rows(ROWS_OF_A_TTL)
-        load.assert_intact()
-        assert load.writers == [old.name, new.name], service.logs()
+
+
+def test_the_advice_of_the_plan_saves_the_rows_of_a_primary_that_is_restarting(tmp_path, monkeypatch):
+    """Without it, the standby is the only candidate, and its promotion loses rows."""
+    with after_a_failover(tmp_path, monkeypatch) as (cluster, service, old, new):
+        with new.slow_shutdown():
+            lose_all_data(cluster)
+            service.until(lambda: not new.is_primary, "the primary shuts down")
+            plan = balsadm("restore", tmp_path / "snapshot.db", "--dry-run")
+            assert "With Patroni, stop the standbys before the restore" in " ".join(plan.out.split()), plan.error
+            old.stop()
+
+            done = balsadm("restore", tmp_path / "snapshot.db", "--yes")
+
+            assert done.code == 0, done.out + done.error
+        assert service.primary() is new
+        old.start()

@@ -75,7 +75,7 @@ def test_a_restore_ends_the_lease_of_a_former_leader_and_undoes_a_deleted_regist
         keys = [kv.key.decode() for kv in client.kv.get("/", prefix=True).kvs]
         assert (done.code, keys) == (0, ["/election/b", "/services/b", "/services/c"])
         assert {lease.ID for lease in client.lease.list().leases} == {leases["b"], leases["c"]}
-        assert "The owner of /election/c still renews its lease" in done.out
+        assert "The lease of /election/c has not expired" in done.out
 
 
 def test_a_lock_that_changes_hands_during_the_transfer_stops_the_restore_and_its_resume(tmp_path, monkeypatch):
@@ -96,3 +96,19 @@ def test_a_lock_that_changes_hands_during_the_transfer_stops_the_restore_and_its
         assert client.kv.get("/leader").kvs[0].value == b"present"
         assert balsadm("recover", "abandon", "--yes").code == 0
         assert balsadm("restore", snapshot, "--yes", "-w", "json").json["result"]["leased"] == 1
+
+
+def test_the_plan_warns_of_an_election_only_if_it_leaves_out_a_leader_key(tmp_path, monkeypatch):
+    snapshot = tmp_path / "snapshot.db"
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster, Client([cluster[0].client_url]) as client:
+        leases = [client.lease.grant(60).ID for _ in range(2)]
+        for key, lease in zip(("/service/pg/members/db2", "/service/pg/leader"), leases, strict=True):
+            client.kv.put(key, "db", lease=lease)
+        save_snapshot(cluster[0].client_url, snapshot)
+        plans = []
+        for lease in leases:
+            client.lease.revoke(lease)
+            plans.append(balsadm("restore", snapshot, "--dry-run").out)
+
+        assert "are left out" in plans[0] and "Patroni" not in plans[0]
+        assert "Without /service/pg/leader, a node that lags can be elected" in plans[1]

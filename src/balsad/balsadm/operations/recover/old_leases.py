@@ -32,6 +32,8 @@ from balsad.server.storage import Backend, schema
 
 _REASONS: Final = {LeaseVerdict.OTHER_HOLDER: "leases.other-holder", LeaseVerdict.RUN_OUT: "leases.run-out"}
 _WITH_LEASE: Final = "leases.with-lease"
+_LEADER_SUFFIX: Final = b"/leader"
+"""Of Patroni's leader key. Without that key, a standby wins the election if the primary is restarting."""
 
 
 class _LeasedKeys(NamedTuple):
@@ -125,6 +127,8 @@ class OldLeases:
             if keys:
                 output.add_cost(Indented(Note(reason, {"count": len(keys), "prefixes": name_keys(keys)})))
                 output.add_cost(*(Detail(Indented(Indented(shown_key(key)))) for key in keys))
+        if leaders := [key for keys in left_out.values() for key in keys if key.endswith(_LEADER_SUFFIX)]:
+            output.add_cost(Note("leases.new-election", {"keys": name_keys(leaders)}))
 
     def _warn(self, text_id: str, keys: Sequence[bytes]) -> None:
         if locks := list(filter(may_be_lock, keys)):
