@@ -186,7 +186,8 @@ class Patroni:
         return self.until(lambda: next((node for node in self.nodes if node.is_primary), None), "there is a primary")
 
     def wait_for_standby(self) -> None:
-        streaming = "select 1 from pg_stat_replication where state = 'streaming'"
+        # pg_basebackup streams too, before the standby has started.
+        streaming = "select 1 from pg_stat_replication where state = 'streaming' and application_name like 'db_'"
         self.until(lambda: self.primary().query(streaming), "the standby streams")
 
     def fail_over(self) -> Node:
