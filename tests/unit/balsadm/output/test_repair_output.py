@@ -82,9 +82,10 @@ def test_a_path_with_one_members_name_is_not_stated_for_the_others():
 
 
 @pytest.mark.parametrize(("has_way_out", "count"), [(True, 1), (False, 2)])
-def test_a_cause_is_explained_once_and_without_a_second_repair(has_way_out, count):
+@pytest.mark.parametrize("message_id", ["log-broken", "peer-lost"])
+def test_a_cause_is_explained_once_and_without_a_second_repair(message_id, has_way_out, count):
     output, lines, _ = recording()
-    diagnoses = [MemberDiagnosis(member=name, host="host", message_id="log-broken") for name in ("m1", "m2")]
+    diagnoses = [MemberDiagnosis(member=name, host="host", message_id=message_id) for name in ("m1", "m2")]
 
     output.show(Report(situation=describe_diagnoses(diagnoses, has_way_out=has_way_out)))
 

@@ -39,6 +39,8 @@ ADVISES_REPAIR: Final = frozenset(
         *("no-space", "no-voter-left", "others-still-run", "peer-url-exist", "restore-moved", "schema-undetected"),
     }
 )
+_SYMPTOMS: Final = frozenset({"peer-lost"})
+"""Messages whose advice is only to look for the cause."""
 """The messages whose advice names `recover`, `restore` or `member`."""
 _SUBJECT_FIELD: Final = re.compile(r"(?i)(variable|flag|version|path|dir|file|name|\bid|urls?|address|index|revision)$")
 """The fields of a JSON line that say what its message is about. The others may hold requests or secrets."""
@@ -104,7 +106,7 @@ def describe_diagnoses(
             items.append(Brief(Note("diagnosis.states", {"members": members, "state": first.state})))
         if first.explained_id:
             items.append(Indented(Note(f"means.{first.message_id}", {})))
-            if not (has_way_out and first.message_id in ADVISES_REPAIR):
+            if not (has_way_out and first.message_id in ADVISES_REPAIR | _SYMPTOMS):
                 items.append(Indented(NextStep(Note(f"do.{first.message_id}", {}))))
         elif first.setting_places:
             continue
