@@ -48,15 +48,22 @@ class Probed:
 
 
 async def probe_member(client: Client, member: Member, cluster_id: int, timeout_s: float) -> Probed:
-    """Try the member's client URLs until one responds. `timeout_s` applies to each step."""
-    probed = Probed(Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL), error="-")
-    for endpoint in routes.member_urls(member.clientURLs):
+    """Try the member's client URLs until one responds. `timeout_s` applies to each step.
+
+    A loopback URL beside others counts only if the member itself responds there: this may not be its host.
+    """
+    result = Probed(Probe(member_id=member.ID, is_learner=member.isLearner, contact=Contact.NO_URL), error="-")
+    urls = routes.member_urls(member.clientURLs)
+    for endpoint in urls:
         probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
         if probed.is_broken:
             probed = await probe_endpoint(client, member, endpoint, cluster_id, timeout_s)
-        if probed.status is not None:
+        is_itself = probed.status is not None and not probed.probe.is_foreign
+        if is_itself or routes.leads_to_caller(urls[0]) or not routes.leads_to_caller(endpoint):
+            result = probed
+        if result.status is not None:
             break
-    return probed
+    return result
 
 
 async def probe_endpoint(client: Client, member: Member, endpoint: str, cluster_id: int, timeout_s: float) -> Probed:

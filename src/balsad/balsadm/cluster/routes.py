@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line, etcdctl_command
 from balsad.balsadm.cluster.silent_addresses import SilentAddresses
@@ -140,9 +141,15 @@ def close() -> None:
 
 
 def member_urls(urls: Sequence[str]) -> Sequence[str]:
-    """A member's client URLs, without that of a Service which all pods advertise."""
+    """A member's client URLs, without that of a Service which all pods advertise. Loopback addresses come last."""
     statefulset = selected()
-    return [url for url in urls if statefulset and statefulset.pod_named_by(_split(url)[0])] or urls
+    own = [url for url in urls if statefulset and statefulset.pod_named_by(_split(url)[0])]
+    return own or sorted(urls, key=leads_to_caller)
+
+
+def leads_to_caller(url: str) -> bool:
+    """Whether the URL is a member's only on that member's host. Elsewhere, it leads to another server or to none."""
+    return url.startswith(("unix:", "unixs:")) or is_loopback(_split(url)[0])
 
 
 def file_name(path: str) -> str:

@@ -11,6 +11,7 @@ from typing import Final
 from balsad.balsadm.cluster.connection import Connection, page_tls
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import PROBE_TIMEOUT_S, MemberStatus, probe_cluster, run_concurrently
+from balsad.balsadm.cluster.routes import member_urls
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.performance import diagnosis, loads
 from balsad.balsadm.performance.calls import total_calls, without_own_watches
@@ -155,10 +156,9 @@ class Sampler:
     def _new_reader(self, member: KnownMember) -> MemberReader:
         known = self._installations.pop(member.name, None)
         host = probe_of(member, self._connection, uses_ssh=self._uses_ssh, known=known)
-        metrics_url = self._connection.metrics_url(member.name, member.client_urls[0])
-        return MemberReader(
-            member, self._client.only(member.client_urls[0]), metrics_url, self._tls, host, self._probes
-        )
+        url = member_urls(member.client_urls)[0]
+        metrics_url = self._connection.metrics_url(member.name, url)
+        return MemberReader(member, self._client.only(url), metrics_url, self._tls, host, self._probes)
 
     async def _read(self) -> ClusterSample:
         readers, end, own_requests = self._readers, time.time(), 0

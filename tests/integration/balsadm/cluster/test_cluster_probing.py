@@ -1,15 +1,20 @@
 """Finding and probing members that require a login."""
 
+import socket
 from contextlib import closing
 
 import pytest
 
+from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.members import without_foreign_endpoints
-from balsad.balsadm.cluster.probing import probe_endpoint
+from balsad.balsadm.cluster.probing import probe_endpoint, probe_member
+from balsad.balsadm.cluster.verdict import Contact
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.client.messages import Member as ListedMember
 from balsad.testing import Member
+from tests.kit.processes.servers import HeldPort
+from tests.kit.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -37,3 +42,22 @@ def test_a_changed_password_does_not_hide_the_recorded_members():
 
         loop.run(client.close())
     assert client.endpoints == [member.url]
+
+
+@pytest.mark.parametrize("here", ["nothing", "another cluster", "the member"])
+def test_a_loopback_url_says_nothing_about_a_member_that_is_not_there(here, monkeypatch):
+    """The member's own address is a socket that accepts connections and reads nothing, as a paused process does."""
+    monkeypatch.setattr(routes, "is_loopback", "127.0.0.1".__eq__)
+    loop = SmallLoop()
+    with Member() as local, socket.create_server(("127.0.0.2", 0)) as paused:
+        client = Client([local.url], loop=loop)
+        header = loop.run(client.maintenance.status(timeout=TIMEOUT_S)).header
+        own = f"http://127.0.0.2:{paused.getsockname()[1]}"
+        loopback = f"http://127.0.0.1:{HeldPort().number}" if here == "nothing" else local.url
+        listed = ListedMember(ID=header.member_id, clientURLs=[loopback, own])
+
+        probed = loop.run(probe_member(client, listed, header.cluster_id ^ (here == "another cluster"), 1.5))
+
+        loop.run(client.close())
+    expected = (loopback, Contact.CONNECTED) if here == "the member" else (own, Contact.SILENT)
+    assert (probed.endpoint, probed.probe.contact) == expected

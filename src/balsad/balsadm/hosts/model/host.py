@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 import shlex
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback as is_loopback
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 
 POD_PREFIX: Final = "pod:"
@@ -95,11 +95,3 @@ def place_of(ssh: str) -> str:
 
 def hostname_of(url: str) -> str:
     return urlsplit(url if "//" in url else f"//{url}").hostname or "localhost"
-
-
-def is_loopback(address: str) -> bool:
-    try:
-        parsed = ipaddress.ip_address(address)
-    except ValueError:
-        return address == "localhost"
-    return parsed.is_loopback or parsed.is_unspecified

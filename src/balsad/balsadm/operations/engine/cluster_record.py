@@ -9,6 +9,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.routes import member_urls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.config.cluster_file import replace_values
 from balsad.balsadm.operations.engine.steps import Outcome
@@ -53,12 +54,13 @@ def _record_members(session: ClusterSession, cluster: ClusterClient, outcome: Ou
     for status in statuses:
         for url in _former_client_urls(before, status.member.name):
             if url in config.endpoints and _has_moved_from(status, url):
-                moved[url] = status.member.clientURLs[0]
+                moved[url] = member_urls(status.member.clientURLs)[0]
 
     current = [url for status in statuses for url in status.member.clientURLs]
     former = {url for member in before for url in member.client_urls}.difference(current, moved)
     if outcome.cluster_id and current and config.endpoints and former.issuperset(config.endpoints):
-        return dict(zip(config.endpoints, current, strict=False))  # the file names only members that were left behind
+        firsts = [url for status in statuses for url in member_urls(status.member.clientURLs)[:1]]
+        return dict(zip(config.endpoints, firsts, strict=False))  # the file names only members that were left behind
     return moved
 
 

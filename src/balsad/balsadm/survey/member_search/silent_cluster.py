@@ -106,6 +106,6 @@ def recorded_members(sources: Sources, error: str) -> list[MemberStatus]:
         return []
     statuses = []
     for member in sources.session.recorded[-1].members:
-        endpoint = member.client_urls[0] if member.client_urls else ""
+        endpoint = routes.member_urls(member.client_urls)[0] if member.client_urls else ""
         statuses.append(MemberStatus(_as_list_entry(member), endpoint=endpoint, error=error))
     return statuses
