@@ -94,6 +94,10 @@ def test_a_plan_with_replaced_files_loads_completely(tmp_path: Path) -> None:
     assert json.loads(json.dumps(facts_of(plan)))["installation"] == expected
 
 
+def test_the_plan_of_an_addition_says_whether_it_replaces_a_failed_start(tmp_path: Path) -> None:
+    assert load(FIELD_SAMPLES / "failed-start.jsonl", tmp_path).plan.installation.has_failed_start
+
+
 def test_the_plan_of_a_restore_has_its_origin_and_the_revision_to_exceed(tmp_path: Path) -> None:
     (tmp_path / FILE).write_bytes(RESUMED.with_stem("restore").read_bytes())
 

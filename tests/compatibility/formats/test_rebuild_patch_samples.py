@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from balsad.balsadm.base.plain import of_plain
+from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.hosts.db_patch import stage_patched
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.recover.db_metadata import revision_of
@@ -22,6 +22,16 @@ def test_the_state_of_the_survivors_db_loads():
 
     assert [member.name for member in state.stored.members] == ["m1", "m2"]
     assert (state.state.lease_ids, state.stored.removed) == (frozenset(), frozenset())
+    assert state.stored.raft_learners == frozenset()
+
+
+def test_the_state_has_the_learners_of_rafts_configuration():
+    stored = json.loads((SAMPLES / "db-state-learner.json").read_text())["db"]
+
+    state = of_plain(DbState, stored)
+
+    assert state.stored.raft_learners == {"bca52d97f3681782"}
+    assert json.loads(json.dumps(to_plain(state))) == stored
 
 
 @pytest.mark.parametrize("tools", ["system", "uutils"])
