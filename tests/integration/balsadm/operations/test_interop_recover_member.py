@@ -18,6 +18,7 @@ import pytest
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import run_concurrently
 from balsad.balsadm.hosts import detection
+from balsad.balsadm.invocation import recovery
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
@@ -58,11 +59,15 @@ def test_a_dead_leader_is_recovered_under_load(kind: str, tmp_path: Path, monkey
 def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All members are on this host. Each inspection of a host asks for its processes."""
+    """All members are on this host. Each inspection of a host asks for its processes.
+
+    `recover` repeats a survey that finds a member slow, so the inspections are counted per survey.
+    """
+    surveys = Mock(wraps=recovery.examine)
     inspections, counts, confirm = Mock(wraps=detection.process_questions), [], Context.confirm
 
     def count_and_confirm(context: Context, steps: list[str]) -> None:
-        counts.append(inspections.call_count)
+        counts.append(inspections.call_count - surveys.call_count)
         confirm(context, steps)
 
     with operated(tmp_path, "3.6", monkeypatch) as cluster:
@@ -71,6 +76,7 @@ def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
         lost.kill()
         shutil.rmtree(lost.data_dir / "member")
         monkeypatch.setattr(detection, "process_questions", inspections)
+        monkeypatch.setattr(recovery, "examine", surveys)
         monkeypatch.setattr(Context, "confirm", count_and_confirm)
 
         done = balsadm("recover", "--yes", "-w", "json")
@@ -78,7 +84,7 @@ def test_recover_inspects_a_host_once_before_its_plan_and_again_under_the_lock(
     assert done.code == 0, done.out
     (step,) = done.json["result"]["steps"]
     assert RecoverMember.of_result(step["action"]) == RecoverMember(lost.name)
-    assert (counts, inspections.call_count) == ([1], 3)  # the third is the survey after the repair
+    assert (counts, inspections.call_count - surveys.call_count) == ([0], 1)  # the one under the lock
 
 
 @pytest.mark.long
