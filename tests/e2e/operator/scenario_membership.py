@@ -11,6 +11,8 @@ import tarfile
 import tomllib
 from pathlib import Path
 
+from balsad.balsadm.cluster.members import run_concurrently
+from balsad.client import Client
 from tests.e2e.operator import scenario_lifecycle
 from tests.e2e.operator.scenario_lifecycle import finding_ids
 from tests.kit.hosts.systemd_hosts import SystemdHost
@@ -24,6 +26,7 @@ HOSTS = {
     "grow_and_shrink_killed": (1, 4),
     "add_and_remove": (1, 1),
     "add_over_failed_start": (1, 1),
+    "add_with_passwords": (1, 1),
     "replaced_program_is_not_copied": (1, 1),
     "move_to_another_server_is_undone": (1, 1),
     "majority_lost": (3, 2),
@@ -119,6 +122,28 @@ def enable_authentication(cluster: TlsCluster) -> None:
     cluster.request(lambda client: client.auth.user_add("root", "secret", timeout=TIMEOUT_S))
     cluster.request(lambda client: client.auth.user_grant_role("root", "root", timeout=TIMEOUT_S))
     cluster.request(lambda client: client.auth.enable(timeout=TIMEOUT_S))
+
+
+def add_with_passwords(cluster: TlsCluster) -> None:
+    """An early release rejects every token after a snapshot. The leader sends one once it has cut its log."""
+    (model,), host = cluster.hosts, cluster.spares[0]
+    model.run(f"sed -i 's/--bcrypt-cost=4/& --snapshot-count=100/' {UNIT}; systemctl daemon-reload")
+    cluster.restart_all()
+
+    async def write(client: Client) -> None:
+        for _ in range(52):  # the log keeps 5,000 entries
+            await run_concurrently(client, (client.kv.put("key", "value", timeout=TIMEOUT_S) for _ in range(100)))
+
+    async def read_with_token(client: Client) -> None:
+        client.channel.token = (await client.auth.authenticate("root", "secret", timeout=TIMEOUT_S)).token
+        await client.kv.get("key", timeout=TIMEOUT_S)
+
+    enable_authentication(cluster)
+    cluster.request(write)
+    cluster.balsadm("member", "add", cluster.name(host), "--host", host.address, "--yes")
+    cluster.hosts.append(host)
+
+    cluster.request(read_with_token, cluster.urls[1:])
 
 
 def failed_learner(cluster: TlsCluster) -> None:

@@ -21,6 +21,10 @@ def test_a_host_whose_etcd_fails_to_join_is_added(tmp_path: Path) -> None:
     play(SCENARIOS, "add_over_failed_start", tmp_path)
 
 
+def test_logins_work_at_an_added_member_of_etcd_351(tmp_path: Path) -> None:
+    play(SCENARIOS, "add_with_passwords", tmp_path, server="3.5.1")
+
+
 def test_neither_a_replaced_program_nor_a_mistyped_address_enters_the_cluster(tmp_path: Path) -> None:
     server_command("3.7")  # skips the test without that release
     play(SCENARIOS, "replaced_program_is_not_copied+move_to_another_server_is_undone", tmp_path)

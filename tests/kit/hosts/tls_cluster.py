@@ -34,6 +34,7 @@ from tests.kit.hosts.systemd_hosts import SystemdHost, systemd_hosts
 from tests.kit.processes import sandbox
 from tests.kit.processes.failures import describe, json_output
 from tests.kit.processes.servers import balsad, newest, real_34
+from tests.kit.real import etcd_351
 from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
 
 UNIT = "/usr/lib/systemd/system/etcd.service"
@@ -47,6 +48,8 @@ def server_command(server: str) -> tuple[str, ...]:
     """`server` is "balsad" or a release line of etcd, such as "3.5"."""
     if server == "3.4":
         return real_34().command
+    if server == "3.5.1":
+        return (etcd_351(),)
     return (balsad() if server == "balsad" else newest(server)).command
 
 

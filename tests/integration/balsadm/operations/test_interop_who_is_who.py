@@ -1,20 +1,31 @@
 """What the files and the early releases of etcd say about members is only a hint."""
 
 import subprocess
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
-from balsad.balsadm.base.problem import Problem
+from balsad.balsadm.base.problem import NoResponse, Problem
 from balsad.balsadm.base.timing import TIMING
+from balsad.balsadm.cli.diagnosis import doctor
+from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.invocation import recovery
 from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
+from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
+from balsad.balsadm.operations.recover import rebuild_hosts
 from balsad.balsadm.operations.recover.db_metadata import membership_in
 from balsad.balsadm.survey.member_files.positions import read_positions
+from balsad.client.client import Client as AsyncClient
+from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
-from tests.integration.balsadm.operations.test_interop_serve_first import lose, run
+from balsad.testing import Member
+from tests.integration.balsadm.operations.test_interop_serve_first import lose, run, wait_until_members_are_stored
+from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.certs.pki import Pki
 from tests.kit.hosts.recover_hosts import operated
-from tests.kit.processes.servers import HeldPort, clean_environment, member_flags, real
+from tests.kit.processes.servers import HeldPort, clean_environment, member_flags, newest, real
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
 pytestmark = pytest.mark.slow
@@ -71,6 +82,115 @@ def test_logins_work_at_each_member_of_etcd_351_after_its_repairs(tmp_path, monk
         lose(cluster[2])
         run("recover", "member", "m3", "--yes", "--user=root:secret")
         assert_logins_work()
+
+
+def install(cluster, host, program):
+    host.stop()
+    host.program = program
+    host.write_script(cluster.initial)
+
+
+@pytest.mark.long
+def test_a_program_that_is_too_old_is_refused_before_any_change(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.6", monkeypatch) as cluster:
+        wait_until_members_are_stored(cluster)
+        lose(cluster[2])
+        install(cluster, cluster[2], newest("3.5"))
+        assert "would start as etcd 3.5" in balsadm("recover", "member", "m3", "--yes").error
+
+        lose(cluster[1])
+        refused = balsadm("recover", "quorum", "--yes")
+
+        assert (refused.code, "m3 would start as etcd 3.5" in refused.error) == (3, True), refused.error
+        assert not list(tmp_path.glob("m?/member.*"))
+
+
+@pytest.mark.long
+def test_a_rebuild_says_if_the_members_that_it_leaves_out_have_held_the_version_back(tmp_path, monkeypatch):
+    with operated(tmp_path, "3.5", monkeypatch, size=2) as cluster:
+        install(cluster, cluster[0], newest("3.6"))
+        cluster[0].start()
+        cluster.wait()
+        lose(cluster[1])
+
+        whole, alone = (balsadm("recover", "quorum", "--dry-run", *more) for more in ([], ["--only=m1"]))
+
+    assert (whole.code, alone.code) == (0, 0), whole.error + alone.error
+    assert ["version rises from 3.5 to 3.6" in plan.out for plan in (whole, alone)] == [False, True]
+
+
+@pytest.mark.long
+def test_a_quorum_that_returns_during_the_survey_needs_no_repair(tmp_path, monkeypatch):
+    examine, had_quorum = recovery.examine, []
+
+    def examine_and_start(*args, **options):
+        report = examine(*args, **options)
+        had_quorum.append(report.facts.has_quorum)
+        cluster[1].start()
+        cluster.wait()
+        return report
+
+    with operated(tmp_path, "3.5", monkeypatch, size=2) as cluster:
+        cluster[1].kill()
+        monkeypatch.setattr(recovery, "examine", examine_and_start)
+
+        result = run("recover", "--yes")["result"]
+
+    assert (had_quorum[:2], result["situation"], result["steps"]) == ([False, True], "healthy", [])
+
+
+def test_a_rebuild_names_the_loopback_peer_url_that_has_kept_a_new_member_out(tmp_path, monkeypatch):
+    monkeypatch.setattr(rebuild_hosts, "is_loopback", "127.0.0.1".__eq__)  # 127.0.0.2 stands for another host
+    with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
+        with Client([cluster[0].client_url], timeout=TIMEOUT_S) as client:
+            client.cluster.add([f"http://127.0.0.2:{HeldPort().number}"])
+
+        plan = balsadm("recover", "quorum", "--dry-run")
+
+    said = plan.out + plan.error
+    assert (plan.code, said.count(f"The peer URL of m1 is {cluster[0].peer_url}")) == (0, 1), said
+    assert "balsadm member move m1" in said
+
+
+@pytest.mark.parametrize("version", ["3.4.20", "3.4.21", "3.5.5"])
+def test_a_release_that_drops_writes_is_refused_once_another_user_than_root_must_log_in(version):
+    loop = SmallLoop()
+
+    def check(member, version, **login):
+        client = loop.run(AsyncClient([member.url], loop=loop, **login).connect())
+        try:
+            cluster = ClusterClient(client, loop, SimpleNamespace(timeout_s=TIMEOUT_S))
+            refuse_dropped_writes(cluster, MemberHost(name="m4"), version)
+        finally:
+            loop.run(client.close())
+
+    root = {"user": "root", "password": "secret"}
+    with Member("--bcrypt-cost=4") as member, Client([member.url], timeout=TIMEOUT_S) as client:
+        for user in ("root", "application"):
+            client.auth.user_add(user, "secret")
+        client.auth.user_grant_role("root", "root")
+        check(member, version)
+        client.auth.enable()
+        check(member, "3.5.6", **root)
+        with pytest.raises(Problem) as refused:
+            check(member, version, **root)
+        with Client([member.url], timeout=TIMEOUT_S, **root) as admin:
+            admin.auth.user_delete("application")
+        check(member, version, **root)
+
+    assert (refused.value.id, refused.value.code) == ("release-drops-writes", 3)
+
+
+def test_a_doctor_that_times_out_twice_does_not_advise_itself(monkeypatch):
+    url = f"http://127.0.0.1:{HeldPort().number}"
+    examine = Mock(side_effect=NoResponse("no-answer", endpoints=url))
+    monkeypatch.setattr(doctor, "examine", examine)
+
+    done = balsadm("doctor", f"--endpoints={url}")
+
+    said = done.out + done.error
+    assert (done.code, examine.call_count) == (1, 2)
+    assert "timed out" in said and "recover --dry-run" in said and "doctor" not in said, said
 
 
 def test_the_db_that_a_failed_start_leaves_is_no_data(tmp_path):
