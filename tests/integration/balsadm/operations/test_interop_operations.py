@@ -46,6 +46,7 @@ from tests.kit.samples import FORMAT_SAMPLES
 from tests.kit.waiting import ATTEMPT_S, TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long, pytest.mark.usefixtures("no_data_is_small")]
+STEP_STATES = ("begun", "done")
 RESTART_JOURNAL = FORMAT_SAMPLES / "journals" / "restart.jsonl"
 
 
@@ -570,7 +571,7 @@ def test_an_unfinished_journal_of_the_previous_release(single, command, done):
     plan["facts"]["changes"] = [change]
     journal = single.state / "repairs/20261218-151200-prod/journal.jsonl"
     journal.parent.mkdir(parents=True)
-    records = [plan, *(plan | {"step": step, "facts": {}} for step in done)]
+    records = [plan, *(plan | {"step": step, "state": state, "facts": {}} for step in done for state in STEP_STATES)]
     journal.write_text("".join(json.dumps(record) + "\n" for record in records))
     (host.data_dir / "repair.lock").symlink_to(f"alice@{socket.gethostname()} 2026-12-18 15:12:00 UTC")
     pid = host.pid_path.read_text()
