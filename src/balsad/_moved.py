@@ -24,6 +24,11 @@ def _moved_into(old_package: str, new_package: str, modules: str) -> dict[str, s
     return {f"{old_package}.{name}": f"{new_package}.{name}" for name in modules.split()}
 
 
+def _renamed(old_package: str, new_package: str, pairs: str) -> dict[str, str]:
+    """`pairs` has the form "old:new old:new"."""
+    return {f"{old_package}.{old}": f"{new_package}.{new}" for old, new in (pair.split(":") for pair in pairs.split())}
+
+
 MODULES: dict[str, str] = {
     # base
     **_moved_into("balsad", "balsad.base", "go wire checksum http2_frames interval_tree merge_sort dns_srv"),
@@ -271,6 +276,29 @@ MODULES: dict[str, str] = {
     ),
     **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.base", "timing journal"),
     **_moved_into("balsad.balsadm.operations.engine", "balsad.balsadm.hosts", "installed_program"),
+    **_renamed(
+        "balsad.balsadm.operations.recover",
+        "balsad.balsadm.operations",
+        """
+        cluster_plan:rebuild.plan first_member:rebuild.route root_access:rebuild.root_access
+        succession:rebuild.succession rebuild:rebuild.planning.planner rebuild_request:rebuild.planning.request
+        rebuild_layout:rebuild.planning.layout rebuild_hosts:rebuild.planning.old_hosts
+        source_report:rebuild.planning.source_report outage_gate:rebuild.refusals.quorum
+        old_cluster:rebuild.refusals.second_cluster search:rebuild.refusals.former_hosts
+        distribution_procedure:rebuild.refusals.distributions survivors:rebuild.sources.survivor_logs
+        kept_source:rebuild.sources.survivor survivor_patch:rebuild.sources.patched_survivor
+        source_choice:rebuild.sources.copied_survivor source_conversion:rebuild.sources.file
+        v2_data:rebuild.sources.v2_data old_leases:rebuild.sources.old_leases new_cluster:rebuild.steps.operation
+        survivor_steps:rebuild.steps.final_data later_members:rebuild.steps.joining
+        rebuild_resumption:rebuild.steps.resumption rebuild_goal:rebuild.result.goal
+        rebuild_outcome:rebuild.result.outcome member_plan:replacement.plan member_selection:replacement.selection
+        member_planner:replacement.planner replace_member:replacement.operation space_plan:space.plan
+        defrag_space:space.disk free_space:space.operation new_data:member_data.archives
+        db_metadata:member_data.db_metadata snapshot_export:member_data.snapshot_export
+        control_planes:engine.control_planes partitions:engine.partitions member_exchange:engine.member_exchange
+        cluster_startup:rebuild.steps.operation space_goal:space.plan survivor_copy:rebuild.sources.survivor
+        """,
+    ),
     # balsadm: doctor
     "balsad.balsadm.cli.health": "balsad.balsadm.doctor.health",
     # balsadm: guard
@@ -419,8 +447,8 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
                 for name in ("SnapshotMark", "compare_auth", "compare_leases")
             },
         },
-        "operations.recover.new_data": {
-            name: f"operations.recover.db_metadata:{name}"
+        "operations.member_data.archives": {
+            name: f"operations.member_data.db_metadata:{name}"
             for name in (
                 "membership_in",
                 "members_and_zombies",
@@ -438,14 +466,14 @@ NAMES_IN_PLACE: dict[str, dict[str, str]] = {
         "operations.membership.installation": {
             "UNIT_DIRECTORY": "hosts.supervisors.systemd.unit_settings:UNIT_DIRECTORY"
         },
-        "operations.recover.replace_member": {
-            "find_member": "operations.recover.member_selection:find_member",
-            "reinstall_commands": "operations.recover.member_plan:reinstall_commands",
+        "operations.replacement.operation": {
+            "find_member": "operations.replacement.selection:find_member",
+            "reinstall_commands": "operations.replacement.plan:reinstall_commands",
         },
-        "operations.recover.survivors": {
+        "operations.rebuild.sources.survivor_logs": {
             "read_survivor": "survey.member_files.positions:read_log_end",
-            "choose": "operations.recover.survivors:choose_survivor",
-            "db_of": "operations.recover.survivors:apply_whole_log",
+            "choose": "operations.rebuild.sources.survivor_logs:choose_survivor",
+            "db_of": "operations.rebuild.sources.survivor_logs:apply_whole_log",
         },
     }.items()
 }

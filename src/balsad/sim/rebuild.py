@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 from balsad.balsadm.history.intact_data import NotIntactError, applied_log
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import trim
-from balsad.balsadm.operations.recover.new_data import restore_options, skipped_index
-from balsad.balsadm.operations.recover.survivors import apply_whole_log, choose_survivor
+from balsad.balsadm.operations.member_data.archives import restore_options, skipped_index
+from balsad.balsadm.operations.rebuild.sources.survivor_logs import apply_whole_log, choose_survivor
 from balsad.balsadm.survey.member_files.positions import read_log_end
 from balsad.server.offline.new_member import found_cluster, rewrite_db, write_log
 from balsad.server.offline.scan_disk import ScratchDisk

@@ -24,8 +24,8 @@ from balsad.balsadm.operations.engine.runner import Runner, kind_of
 from balsad.balsadm.operations.engine.steps import facts_of, plan_of, set_timeout
 from balsad.balsadm.operations.membership.add import AddPlan
 from balsad.balsadm.operations.membership.relocation import Relocation
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
-from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.survey.write_loss.lost_writes import Bound, KeyList, LossKind, LostWrites
 from balsad.balsadm.survey.write_loss.snapshot_mark import SnapshotMark

@@ -5,7 +5,7 @@ import shutil
 
 from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.history.lease_rule import Holder
-from balsad.balsadm.operations.recover.kept_holders import HOLDERS, KeptHolders, KeptKey
+from balsad.balsadm.operations.rebuild.sources.kept_holders import HOLDERS, KeptHolders, KeptKey
 from tests.kit.samples import FORMAT_SAMPLES
 
 SAMPLE = FORMAT_SAMPLES / "history" / HOLDERS

@@ -8,7 +8,7 @@ import pytest
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.hosts.db_patch import stage_patched
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.recover.db_metadata import revision_of
+from balsad.balsadm.operations.member_data.db_metadata import revision_of
 from balsad.balsadm.survey.member_files.local_positions import DbState
 from tests.kit.hosts.toolboxes import use_toolbox
 from tests.kit.samples import FORMAT_SAMPLES

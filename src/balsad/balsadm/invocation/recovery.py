@@ -36,11 +36,11 @@ from balsad.balsadm.invocation.launcher import ClaimFactory, Diagnosed, Launcher
 from balsad.balsadm.invocation.privileges import require_root
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.engine.cluster_record import update_cluster_file
+from balsad.balsadm.operations.engine.control_planes import ControlPlanes
 from balsad.balsadm.operations.engine.resumption import PlanOvertaken
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.membership.addresses import with_host
-from balsad.balsadm.operations.recover.control_planes import ControlPlanes
-from balsad.balsadm.operations.recover.outage_gate import HasQuorum
+from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.output.report import NextStep, Report

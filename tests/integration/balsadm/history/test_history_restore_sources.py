@@ -14,7 +14,7 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.snapshot_file import opened_snapshot
-from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
+from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore

@@ -17,7 +17,7 @@ from balsad.balsadm.history.data_dir import readable_part
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.recover.db_metadata import membership_in
+from balsad.balsadm.operations.member_data.db_metadata import membership_in
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.stored_keys import (

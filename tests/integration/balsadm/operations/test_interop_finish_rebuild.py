@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from balsad.balsadm.base.timing import TIMING
-from balsad.balsadm.operations.recover import later_members
+from balsad.balsadm.operations.rebuild.steps import joining as later_members
 from balsad.client.sync import Client
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.integration.balsadm.operations.test_interop_serve_first import lose, run

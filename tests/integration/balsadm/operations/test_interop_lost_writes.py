@@ -23,8 +23,8 @@ from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.supervisors.interface import Supervisor
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import displaced_keys
-from balsad.balsadm.operations.recover import rebuild_goal
-from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.balsadm.operations.rebuild.result import goal as rebuild_goal
+from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.client.maintenance import Maintenance
 from balsad.client.sync import Client
 from balsad.errors import PermissionDeniedError

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.operations.recover import free_space
+from balsad.balsadm.operations.space import operation as free_space
 from balsad.client.sync import Client
 from balsad.errors import NoSpaceError
 from tests.kit.balsadm.balsadm_kit import balsadm

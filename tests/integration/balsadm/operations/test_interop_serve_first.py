@@ -16,8 +16,8 @@ from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
-from balsad.balsadm.operations.recover import later_members
-from balsad.balsadm.operations.recover.new_cluster import NewCluster
+from balsad.balsadm.operations.rebuild.steps import joining as later_members
+from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.client import Client as AsyncClient

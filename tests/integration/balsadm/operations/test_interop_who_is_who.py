@@ -14,8 +14,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.invocation import recovery
 from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
-from balsad.balsadm.operations.recover import rebuild_hosts
-from balsad.balsadm.operations.recover.db_metadata import membership_in
+from balsad.balsadm.operations.member_data.db_metadata import membership_in
+from balsad.balsadm.operations.rebuild.planning import old_hosts as rebuild_hosts
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.client.client import Client as AsyncClient
 from balsad.client.loops import SmallLoop

@@ -13,7 +13,7 @@ from balsad.balsadm.backup.catalog import restores
 from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
-from balsad.balsadm.operations.recover import new_data
+from balsad.balsadm.operations.member_data import archives as new_data
 from balsad.client import Client
 from balsad.client.kv import delete_request, put_request
 from balsad.errors import CompactedError

@@ -6,8 +6,8 @@ from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import PARTLY, REFUSED, ConsentMissing, Problem
 from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cli.repair.restore_report import restored_directory, restored_file, written_scripts
+from balsad.balsadm.operations.engine.control_planes import ControlPlanes, advice_before_restore
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
-from balsad.balsadm.operations.recover.control_planes import ControlPlanes, advice_before_restore
 from balsad.balsadm.output.render import Renderer
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.output.steps import StepProgress

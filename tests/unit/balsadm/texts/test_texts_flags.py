@@ -41,9 +41,10 @@ PRINTED_BY = {
     "invocation/repairs/rebuild": REBUILDS,
     "invocation/repairs/space": ("recover space",),
     "operations/certs/": ("certs renew", "recover"),
+    "operations/engine/partitions": REBUILDS,
     "operations/membership/": ("member add", "member move", *REBUILDS),
     "operations/membership/remove": ("member remove", "recover"),
-    "operations/recover/": REBUILDS,
+    "operations/rebuild/": REBUILDS,
     "operations/upgrade/": ("upgrade",),
     "survey/": ("recover",),
 }

@@ -31,11 +31,11 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.launcher import refuse_for_pods
 from balsad.balsadm.invocation.repairs.rebuild import members_of_source, old_leases, origin_of, rebuild_cluster
-from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
-from balsad.balsadm.operations.recover.new_data import write_archives
-from balsad.balsadm.operations.recover.outage_gate import refuse_serving
-from balsad.balsadm.operations.recover.rebuild_request import parse_members, wanted_members
-from balsad.balsadm.operations.recover.succession import reached_revision
+from balsad.balsadm.operations.member_data.archives import write_archives
+from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
+from balsad.balsadm.operations.rebuild.planning.request import parse_members, wanted_members
+from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
+from balsad.balsadm.operations.rebuild.succession import reached_revision
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, Reset, SalvageData
 

@@ -32,9 +32,9 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import opened_copy
 from balsad.balsadm.invocation.repairs.rebuild import restore_cluster
 from balsad.balsadm.invocation.write_target import require_one_cluster
-from balsad.balsadm.operations.recover.db_metadata import revision_of
-from balsad.balsadm.operations.recover.new_data import remove_locks, restore_options
-from balsad.balsadm.operations.recover.snapshot_export import export_snapshot
+from balsad.balsadm.operations.member_data.archives import remove_locks, restore_options
+from balsad.balsadm.operations.member_data.db_metadata import revision_of
+from balsad.balsadm.operations.member_data.snapshot_export import export_snapshot
 from balsad.balsadm.operations.rollback import Rollback, Undone
 from balsad.balsadm.output.progress import stage
 from balsad.balsadm.survey.copies.choices import record_export

@@ -14,7 +14,7 @@ from balsad.balsadm.history.log_entries import export_entries, operation_of, sto
 from balsad.balsadm.history.salvage import Loss, Salvaged, salvage
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.operations.recover.new_cluster import SALVAGED
+from balsad.balsadm.operations.rebuild.steps.operation import SALVAGED
 from balsad.balsadm.output.report import Detail, Indented, Item, Report, Table
 from balsad.balsadm.texts import Note
 from balsad.server.offline.wal_scan import scan_log

@@ -17,9 +17,9 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.operations.engine.gate import is_in_quorum, probe_after_election
 from balsad.balsadm.operations.engine.steps import plan_of
-from balsad.balsadm.operations.recover.member_plan import MemberGoal, MemberPlan, reinstall_commands
-from balsad.balsadm.operations.recover.member_planner import MemberPlanner
-from balsad.balsadm.operations.recover.replace_member import ReplaceMember
+from balsad.balsadm.operations.replacement.operation import ReplaceMember
+from balsad.balsadm.operations.replacement.plan import MemberGoal, MemberPlan, reinstall_commands
+from balsad.balsadm.operations.replacement.planner import MemberPlanner
 from balsad.balsadm.operations.upgrade.records import upgraded_to
 from balsad.balsadm.output.report import Item, NextStep, Report
 from balsad.balsadm.survey.logs.member_log import describe_diagnoses, diagnose_member

@@ -26,13 +26,13 @@ from balsad.balsadm.invocation.launcher import Launcher, file_access
 from balsad.balsadm.invocation.repairs.damaged_data import salvage_member
 from balsad.balsadm.operations.certs.keys import parse_key_file
 from balsad.balsadm.operations.engine.runner import Runner
-from balsad.balsadm.operations.recover.db_metadata import members_and_zombies
-from balsad.balsadm.operations.recover.new_cluster import NewCluster
-from balsad.balsadm.operations.recover.old_leases import OldLeases
-from balsad.balsadm.operations.recover.outage_gate import refuse_serving
-from balsad.balsadm.operations.recover.rebuild import RebuildPlanner, SnapshotSource
-from balsad.balsadm.operations.recover.rebuild_goal import RebuildGoal
-from balsad.balsadm.operations.recover.rebuild_request import RebuildRequest
+from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
+from balsad.balsadm.operations.rebuild.planning.planner import RebuildPlanner, SnapshotSource
+from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
+from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving
+from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
+from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
+from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.cluster_survey import Depth, survey_members
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, RestoreCopy, SalvageData

@@ -17,8 +17,8 @@ from balsad.balsadm.history.objects import ROOT
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.invocation.space_advice import advise_on_compaction, advising_if_stopped, report_contents
-from balsad.balsadm.operations.recover.defrag_space import check_disks, compacted_bytes
-from balsad.balsadm.operations.recover.free_space import (
+from balsad.balsadm.operations.space.disk import check_disks, compacted_bytes
+from balsad.balsadm.operations.space.operation import (
     BACKUP,
     FreeSpace,
     SpaceGoal,

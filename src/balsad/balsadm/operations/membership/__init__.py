@@ -14,5 +14,5 @@ Their parts
     installation.py  a member's user, directories and unit on a new host, modelled on an existing member
     program.py       copies etcd or balsad to a host
 
-Plans, the journal and resuming come from `balsad.balsadm.operations.recover`.
+Plans, the journal and resuming come from `balsad.balsadm.operations.engine`.
 """

@@ -55,7 +55,7 @@ def list_members(
 def _possible_members(roster: Roster) -> list[KnownMember]:
     """List the unreachable hosts that may have a further member, and for which a URL of that member is known.
 
-    A mere name under `hosts` in the cluster file has no URL. A rebuild asks about those too (`rebuild_hosts.py`).
+    A mere name under `hosts` in the cluster file has no URL. A rebuild asks about those too (`old_hosts.py`).
     """
     return [member for member, _ in roster.unexamined if member.peer_urls]
 

@@ -15,7 +15,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import HostFailed
 from balsad.balsadm.operations.engine import leftovers
-from balsad.balsadm.operations.recover.new_data import pack
+from balsad.balsadm.operations.member_data.archives import pack
 
 STAMP = "20260101-000000"
 

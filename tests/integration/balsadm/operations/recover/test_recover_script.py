@@ -12,7 +12,7 @@ import pytest
 
 from balsad.balsadm.hosts.host_script import archive_name, script, write_script
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.recover.new_data import pack
+from balsad.balsadm.operations.member_data.archives import pack
 
 M1 = MemberHost(name="m1", peer_urls=("http://127.0.0.1:2380",))
 

@@ -22,8 +22,8 @@ from balsad.balsadm.history.verifier import compact_source
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal
-from balsad.balsadm.operations.recover.search import refuse_newer_elsewhere
-from balsad.balsadm.operations.recover.survivors import Survivor, apply_whole_log, choose_survivor, survey
+from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
+from balsad.balsadm.operations.rebuild.sources.survivor_logs import Survivor, apply_whole_log, choose_survivor, survey
 from balsad.balsadm.survey.member_files.positions import read_copy
 from balsad.balsadm.texts.commands import commands_of
 from balsad.base.ports import HeldPort
@@ -218,7 +218,9 @@ def test_a_former_host_that_cannot_be_read_is_not_taken_to_be_empty(monkeypatch:
         HostUnreachable("old", "m1", "no login"),
         Mock(retry_with=NextCommand("recover quorum").with_arguments),
     )
-    monkeypatch.setattr("balsad.balsadm.operations.recover.search.find_any_data", Mock(side_effect=failure))
+    monkeypatch.setattr(
+        "balsad.balsadm.operations.rebuild.refusals.former_hosts.find_any_data", Mock(side_effect=failure)
+    )
     chosen = Survivor(name="m1", cluster_id=1)
     known = [
         Membership(cluster_id="1", index=index, members=(KnownMember(name="m1", peer_urls=(url,)),))

@@ -13,8 +13,8 @@ from balsad.balsadm.base.journal import Journal, unfinished
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import Step, facts_of, perform, plan_of
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan
-from balsad.balsadm.operations.recover.member_plan import MemberPlan
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.replacement.plan import MemberPlan
 
 RELEASED = {  # by 0.1.0
     "kind": "member",

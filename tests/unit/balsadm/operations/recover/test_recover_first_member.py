@@ -3,7 +3,7 @@
 import pytest
 
 from balsad.balsadm.hosts.model.release import Release
-from balsad.balsadm.operations.recover.first_member import can_join_later
+from balsad.balsadm.operations.rebuild.route import can_join_later
 
 
 def can_join(versions, series, *, has_auth=False):

@@ -7,7 +7,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.transport.machine import Machine
-from balsad.balsadm.operations.recover.partitions import refuse_isolated, refuse_partitioned
+from balsad.balsadm.operations.engine.partitions import refuse_isolated, refuse_partitioned
 
 HOSTS = [MemberHost(name=name, ssh=name, peer_urls=(f"http://{name}:2380",)) for name in "abc"]
 

@@ -14,11 +14,12 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.steps import Operation, facts_of, perform
-from balsad.balsadm.operations.recover import new_cluster, replace_member
-from balsad.balsadm.operations.recover.cluster_plan import ClusterPlan, RebuildStep
-from balsad.balsadm.operations.recover.free_space import FreeSpace
-from balsad.balsadm.operations.recover.member_plan import MemberPlan
-from balsad.balsadm.operations.recover.space_plan import SpacePlan
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
+from balsad.balsadm.operations.rebuild.steps import operation as new_cluster
+from balsad.balsadm.operations.replacement import operation as replace_member
+from balsad.balsadm.operations.replacement.plan import MemberPlan
+from balsad.balsadm.operations.space.operation import FreeSpace
+from balsad.balsadm.operations.space.plan import SpacePlan
 from balsad.client.messages import Member, StatusResponse
 
 

@@ -14,8 +14,8 @@ from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.wrong_keys import WrongKeys
 from balsad.balsadm.operations.engine.gate import Disruption, require_quorum
-from balsad.balsadm.operations.recover.member_planner import MemberPlanner
-from balsad.balsadm.operations.recover.member_selection import find_member
+from balsad.balsadm.operations.replacement.planner import MemberPlanner
+from balsad.balsadm.operations.replacement.selection import find_member
 from balsad.balsadm.survey.member_search.member_hosts import refuse_host_of_another
 from balsad.balsadm.survey.situations import situations
 from balsad.balsadm.survey.table.actions import RecoverMember

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.operations.recover.free_space import await_watchers
+from balsad.balsadm.operations.space.operation import await_watchers
 from balsad.client.messages import Member
 
 

@@ -11,8 +11,8 @@ from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
-from balsad.balsadm.operations.recover import rebuild_hosts
-from balsad.balsadm.operations.recover.rebuild_hosts import HostFinder
+from balsad.balsadm.operations.rebuild.planning import old_hosts as rebuild_hosts
+from balsad.balsadm.operations.rebuild.planning.old_hosts import HostFinder
 from balsad.balsadm.output.printer import RecordingOutput
 from balsad.balsadm.survey.member_search import configured, roster_search
 from balsad.balsadm.survey.member_search.roster import Roster

@@ -1,0 +1,284 @@
+"""Plans a rebuild, which replaces a cluster by a new one with the data of one source. It changes no member's data.
+
+    command                         source                                     method
+    recover quorum, recover reset   the member in --from, or the newest log    `_from_survivor`
+    recover data                    what is left of a member's damaged files   `_from_damaged_data`
+    restore                         a backup or a db file                      `_from_snapshot`
+
+Each method finds the members' hosts (layout.py), and chooses who starts first (route.py). It then has the source verify
+itself and, if it can, make the new data (sources/interface.py). So a source that does not restore is refused before any
+member stops.
+
+invocation/repairs/rebuild.py creates the planner, and its runner calls `make_plan`. steps/operation.py executes it.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Protocol
+
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.cluster.member_records import Membership
+from balsad.balsadm.cluster.members import MemberStatus
+from balsad.balsadm.cluster.session import ClusterSession
+from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.inspection import reinspect
+from balsad.balsadm.hosts.placement import fingerprint
+from balsad.balsadm.hosts.rejoining import require_intact_files
+from balsad.balsadm.operations.engine.control_planes import advice_before_restore
+from balsad.balsadm.operations.engine.file_access import FileAccess
+from balsad.balsadm.operations.member_data.db_metadata import revision_of
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.planning.layout import LayoutPlanner
+from balsad.balsadm.operations.rebuild.planning.old_hosts import FoundMembers, HostFinder
+from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
+from balsad.balsadm.operations.rebuild.planning.source_report import ChosenSurvivor, SourceReport
+from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
+from balsad.balsadm.operations.rebuild.refusals.quorum import refuse_serving, unasked_urls
+from balsad.balsadm.operations.rebuild.refusals.second_cluster import refuse_forgotten_members
+from balsad.balsadm.operations.rebuild.route import (
+    Route,
+    choose_route,
+    report_raised_version,
+    route_of_file,
+    route_of_survivor,
+)
+from balsad.balsadm.operations.rebuild.sources.copied_survivor import SurvivorDamagedError
+from balsad.balsadm.operations.rebuild.sources.file import FileSource, SourceFile
+from balsad.balsadm.operations.rebuild.sources.interface import Workspace, refusing
+from balsad.balsadm.operations.rebuild.sources.kinds import kinds_to_try
+from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
+from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
+from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
+from balsad.balsadm.operations.rebuild.succession import revisions_on_hosts
+from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.survey.table.actions import SalvageData
+from balsad.balsadm.texts import Note
+from balsad.client.messages import Member
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotSource:
+    """A backup or a file that the operator has selected, opened as a local db file."""
+
+    path: str
+    name: str
+    """What messages call it."""
+    membership: Membership
+    """The members that it lists."""
+    leases: OldLeases | None = None
+    """None if all keys with leases are restored."""
+
+
+class CommandServices(Protocol):
+    """The work that needs the command's flags or `doctor`, which this layer cannot import."""
+
+    def refuse_expired_certificates(self, members: Sequence[MemberStatus]) -> None: ...
+
+    def salvage(self, host: HostWork) -> tuple[str, bool]:
+        """Fetch a member's data dir to COPY, and salvage it. Returns the db file, and whether it lacks no write."""
+
+    def is_start_enough(self) -> bool:
+        """Survey the cluster, and return whether starting its stopped members would restore the quorum."""
+
+
+@dataclass(kw_only=True)
+class RebuildPlanner:
+    """All methods raise Problem.
+
+    `recover quorum` and `recover data` must not replace a cluster that has a quorum (`action.needs_outage`). The caller
+    has checked that at the configured endpoints; the planner checks it at the other members that it finds.
+    """
+
+    session: ClusterSession
+    output: Reporter
+    cluster: ClusterClient
+    journal: Journal
+    request: RebuildRequest
+    snapshot: SnapshotSource | None
+    """None if the source is a member's data."""
+    access: FileAccess
+    """Asks the operator whether the files of running pods may be opened."""
+    services: CommandServices
+
+    def __post_init__(self) -> None:
+        self._finder = HostFinder(session=self.session, output=self.output, cluster=self.cluster, request=self.request)
+        listed = Membership() if self.snapshot is None else self.snapshot.membership
+        self._layout = LayoutPlanner(
+            self.session, self.output, self.cluster, self.journal, self.request, self._finder, listed
+        )
+        self._work = Workspace(self.cluster, self.journal)
+        self._first_plan: ClusterPlan | None = None
+
+    @cached_property
+    def found(self) -> FoundMembers:
+        """The old members, detected on first use. If none is found, those in the snapshot are taken."""
+        fallback = None if self.snapshot is None else self.snapshot.membership
+        return self._finder.detect_members(fallback, self.access)
+
+    def make_plan(self) -> ClusterPlan:
+        """Return the plan. The runner calls it before the confirmation prompt, and again under the cluster's lock.
+
+        Making the new data can take minutes, so the second call keeps it, and only checks the members and hosts again.
+        """
+        if self._first_plan is not None:
+            if self.snapshot is not None and self.snapshot.leases is not None:
+                self.snapshot.leases.require_same_holders()
+            return self._layout.check_again(self._first_plan, self.found)
+        plan = self.access.retry_with_files(self._from_source)  # starts over if a running pod's files must be opened
+        self._first_plan = self._layout.complete(plan, self.found)
+        if self.snapshot is not None:
+            self.output.add_cost(*advice_before_restore(self._first_plan.control_planes))
+        return self._first_plan
+
+    def _from_source(self) -> ClusterPlan:
+        if self.snapshot is not None:
+            return self._from_snapshot(self.snapshot)
+        self._add_endpoints_and_refuse_quorum(self.found.membership)
+        self._refuse_expired_certificates(self.found.membership)
+        plan = self._layout.plan_hosts(self.found)
+        if isinstance(self.request.action, SalvageData):
+            return self._from_damaged_data(plan)
+        return self._from_survivor(plan)
+
+    # ---- from a surviving member
+
+    def _from_survivor(self, plan: ClusterPlan) -> ClusterPlan:
+        """Add the data of the member in --from to the plan, or else that of the one with the newest log."""
+        old_cluster, from_name = self.found.membership, self.request.source_member
+        if not from_name:
+            self._refuse_two_clusters()
+
+        logs = read_positions(plan.hosts, self.journal.directory, or_ask=self.cluster)
+        try:
+            chosen_log = choose_survivor(logs, from_name, self.session.recorded_id or old_cluster.cluster_id)
+        except NoSurvivor:
+            # A sole member's damaged files are all there is.
+            if len(old_cluster.members) == 1 and has_data(plan.hosts[0]):
+                return self._from_damaged_data(plan)
+            raise
+        source, route, chosen = self._first_intact(plan, logs, chosen_log)
+        if not from_name:
+            self._check_automatic_choice(chosen.log, plan, old_cluster)
+        report = SourceReport(self.session, self.output, self.request)
+        report.describe(chosen)
+        self.output.add_plan(route.explanation)
+        if report.may_advise_start(plan, chosen) and self.services.is_start_enough():
+            report.advise_start(chosen)
+        # Its data may be copied again after the stop. A deleted file that its process holds open would be gone by then.
+        require_intact_files(reinspect(source.host))
+        with refusing():
+            plan = source.make_data()
+        report_raised_version(self.output, plan)
+        if plan.lacks_root:
+            self.output.find("root-lacking", severity="info")
+        return plan
+
+    def _first_intact(
+        self, plan: ClusterPlan, logs: Sequence[DataPosition], best: DataPosition
+    ) -> tuple[Survivor, Route, ChosenSurvivor]:
+        """Return the first member whose log equals `best` and whose data restores. With --from, only `best` is tried.
+
+        A shorter log may lack acknowledged writes, so it is never a fallback: the operator must name it.
+        """
+        is_named = bool(self.request.source_member)
+        equals = [log for log in logs if log.cluster_id == best.cluster_id and log.end == best.end]
+        damage: dict[str, str] = {}
+        for log in [best] if is_named else equals:
+            trial = replace(plan, survivor=log.name, is_survivor_named=is_named, old_cluster_id=f"{log.cluster_id:x}")
+            trial, route = route_of_survivor(self.session, trial)
+            try:
+                source = next(kind for kind in kinds_to_try(trial, self._work) if kind.verify(log))
+            except SurvivorDamagedError as error:
+                damage[log.name] = str(error)
+            else:
+                return source, route, ChosenSurvivor(log, logs, damage)
+        raise Problem("newest-data-damaged", code=REFUSED, member=best.name, reason=damage[best.name])
+
+    def _check_automatic_choice(self, chosen: DataPosition, plan: ClusterPlan, old_cluster: Membership) -> None:
+        """Refuse a log that balsadm has chosen if it is of another cluster, or if a former host has a newer one."""
+        self.session.check_cluster(f"{chosen.cluster_id:x}")
+        if not self.request.names_members:
+            refuse_newer_elsewhere(self.output, chosen, plan.hosts, [*self.session.recorded, old_cluster])
+
+    def _refuse_two_clusters(self) -> None:
+        """Leave the choice to the operator if the members belong to two clusters, with equal evidence for each."""
+        old_cluster = self.found.membership
+        if tied_id := self.found.roster.tied_id:
+            facts = {"found": old_cluster.cluster_id, "other": tied_id, "known": ", ".join(old_cluster.names)}
+            retry = self.output.retry_with()
+            commands = [retry.with_arguments(f"--from={name}", "--dry-run") for name in old_cluster.names]
+            raise Problem("two-clusters", code=REFUSED, **facts).suggest(*commands)
+
+    # ---- from other sources
+
+    def _from_damaged_data(self, plan: ClusterPlan) -> ClusterPlan:
+        """Make the new data from the damaged files of the member in --from, or of the only member."""
+        from_name, names = self.request.source_member, [host.name for host in plan.hosts]
+        if not from_name and len(names) > 1:
+            raise Problem("salvage-which", code=USAGE, known=", ".join(names))
+        if from_name and from_name not in names:
+            raise Problem("no-such-member", code=USAGE, name=from_name, known=", ".join(names))
+        host = plan.host_of(from_name or names[0])
+        # A later step detects new writes by a changed fingerprint. Taken after the copy, it could hide one.
+        files = fingerprint(host)
+        path, is_complete = self.services.salvage(HostWork(host, plan.stamp))
+        source = SourceFile(path, host.name, is_from_member=True, is_partial=not is_complete, salvaged_from=files)
+        plan = self._make_data(plan, source, choose_route(plan, plan.members[0], None, is_small=lambda: False))
+        shutil.rmtree(self.journal.path(COPY))  # `salvage` has fetched it, and `make_data` was its last reader
+        return plan
+
+    def _from_snapshot(self, snapshot: SnapshotSource) -> ClusterPlan:
+        """Plan a cluster with the data of a db file. The old cluster may still serve."""
+        plan = replace(self._layout.plan_hosts(self.found), old_members=snapshot.membership.members)
+        if not self.request.names_members:
+            found, revision = self.found.membership, revision_of(snapshot.path)
+            refuse_forgotten_members(self.session, self.output, found, snapshot.membership, revision)
+        is_serving = bool(self.cluster.serving(self.cluster.client.endpoints))
+        if not is_serving:  # only the files show the old revision
+            revisions = revisions_on_hosts(self.output, plan.hosts)
+            plan = replace(plan, old_revision_min=max([plan.old_revision_min, *revisions]))
+        route = route_of_file(self.session, plan, snapshot.path, is_serving=is_serving)
+        self.output.add_plan(Note("rebuild.snapshot", {"backup": snapshot.name}))
+        if data_dir_of(snapshot.path) and not snapshot.membership.members and revision_of(snapshot.path) == 1:
+            self.output.find("v2-only", about=snapshot.name)
+        edit_db = None if snapshot.leases is None else snapshot.leases.leave_out
+        plan = self._make_data(plan, SourceFile(snapshot.path, snapshot.name, edit_db=edit_db), route)
+        if snapshot.leases is not None:
+            snapshot.leases.kept.save(self.journal)
+        if plan.drops_v2_keys:
+            self.output.find("v2-left", about=snapshot.name, path=snapshot.name)
+        return plan
+
+    # ---- shared by several sources
+
+    def _add_endpoints_and_refuse_quorum(self, old_cluster: Membership) -> None:
+        """If the action needs an outage, add the unasked members to the endpoints, and repeat `refuse_serving`.
+
+        For example, the only configured endpoint is down, and the other two members still have a quorum.
+        """
+        urls = unasked_urls(self.cluster, old_cluster.members)
+        if urls and self.request.action.needs_outage:
+            self.cluster.follow([*self.cluster.client.endpoints, *urls])
+            refuse_serving(self.session, self.cluster)
+
+    def _refuse_expired_certificates(self, old_cluster: Membership) -> None:
+        """An expired certificate would explain the outage, and would also stop the new cluster."""
+        present = [member for member in old_cluster.members if member.name not in self.request.action.gone]
+        members = [Member(name=member.name, peerURLs=list(member.peer_urls)) for member in present]
+        self.services.refuse_expired_certificates([MemberStatus(member) for member in members])
+
+    def _make_data(self, plan: ClusterPlan, file: SourceFile, route: Route) -> ClusterPlan:
+        self.output.add_plan(route.explanation)
+        source = FileSource(replace(plan, first_member=route.first_member, stages_first=True), self._work)
+        with refusing():
+            source.verify(file)
+            return source.make_data()

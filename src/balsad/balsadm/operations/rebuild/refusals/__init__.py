@@ -1,0 +1,1 @@
+"""The situations in which a rebuild would do harm. Each module refuses one, before anything is changed."""

@@ -1,0 +1,1 @@
+"""Compares the new cluster with its source, and reports it."""

@@ -1,0 +1,111 @@
+"""A source that is a db file: a backup, a snapshot, or what was salvaged from damaged files. It never changes.
+
+    verify it -> record where it ends -> compact it -> check the quota and the disks -> write the archives
+
+`make_from_file` works in the journal's directory, where COPY is the fetched data dir of a member, and NEW_DB is the
+result. The copy of a survivor takes the same path once its log is applied.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+
+from balsad.balsadm.base.problem import os_errors_as
+from balsad.balsadm.base.state_dir import is_scratch_file
+from balsad.balsadm.history.data_dir import data_dir_of
+from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.history.verifier import compact_source, require_quota, verify_source
+from balsad.balsadm.hosts.data_transfer import HostWork
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.member_data.archives import NEW_DB
+from balsad.balsadm.operations.member_data.db_metadata import revision_of
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.sources.interface import Source, quota_of, with_source_described, write_new_data
+from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
+from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, read_kept, supports_v2
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
+from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
+
+
+@dataclass(frozen=True, slots=True)
+class SourceFile:
+    """The db file from which the new cluster is made."""
+
+    path: str
+    name: str
+    """What messages call it."""
+    is_from_member: bool = False
+    """Whether this operation has made it from COPY, a member's data dir. It is then verified, and may be used up."""
+    is_partial: bool = False
+    """Whether it was salvaged from damaged files, and lacks writes."""
+    salvaged_from: str = ""
+    """The fingerprint of the files from which it was salvaged; empty if it was not."""
+    edit_db: Callable[[str], None] | None = None
+    """Changes the compacted db file in place. A restore leaves out the locks of earlier holders: old_leases.py."""
+    may_exceed_quota: bool = False
+    """True for a survivor's intact data: a full cluster is better than none."""
+
+
+class FileSource(Source[SourceFile]):
+    can_change = False
+    _file: SourceFile
+
+    def verify(self, found: SourceFile) -> bool:
+        self._file = found
+        if not found.is_from_member:
+            verify_source(found.path, found.name)
+        return True
+
+    def make_data(self) -> ClusterPlan:
+        return make_from_file(self.plan, self._file, self._journal.directory)
+
+    def newer_logs(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
+        """No member's log can replace a file. The data gate asks before more writes are lost."""
+        return []
+
+    def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
+        return KeptSnapshot(self.plan.mark, positions)
+
+    def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
+        return self._work.v2.losses(hosts, positions, read_kept(self._journal.directory), source_log=None)
+
+
+def make_from_file(plan: ClusterPlan, source: SourceFile, directory: str) -> ClusterPlan:
+    """Write the new db and each member's archive to `directory`, and return the updated plan. Raises Problem."""
+    plan = with_source_described(plan, source.path, is_partial=source.is_partial, salvaged_from=source.salvaged_from)
+
+    hosts = plan.joining_hosts
+    db = os.path.join(directory, NEW_DB)
+    quota_bytes = quota_of(plan)
+    with os_errors_as("system", path=db):
+        compact_source(
+            source.path, source.name, db, quota_bytes, moves_it=source.is_from_member or is_scratch_file(source.path)
+        )
+        if source.edit_db is not None:
+            source.edit_db(db)
+    if not source.may_exceed_quota:
+        require_quota(db, source.name, quota_bytes)
+    on_all(hosts, lambda host: HostWork(host, plan.stamp).require_space(os.path.getsize(db)))
+    if plan.origin is not None and plan.origin.is_member:  # the backup target will record where the source ended
+        plan = replace(plan, origin=replace(plan.origin, revision=revision_of(db)))
+
+    v2, drops_v2_keys = _read_v2_keys(plan, source, directory, hosts)
+    return write_new_data(plan, db, directory, v2, drops_v2_keys, source_index=plan.applied_log[1])
+
+
+def _read_v2_keys(
+    plan: ClusterPlan, source: SourceFile, directory: str, hosts: list[MemberHost]
+) -> tuple[V2State, bool]:
+    """Return the keys of the v2 API that the new members get, and whether any others are left behind.
+
+    They are not in a db file, so only a whole data dir can supply them.
+    """
+    data_dir = os.path.join(directory, COPY) if source.is_from_member else data_dir_of(source.path)
+    if data_dir and supports_v2(plan.former_version):
+        return carried_over(data_dir, hosts)
+    return V2State(), False

@@ -1,0 +1,237 @@
+"""The *source* of a rebuild: the data from which the new cluster is made. Each kind has a module.
+
+    kind              module                the *new db*, on which the cluster starts, is made
+    PatchedSurvivor   patched_survivor.py   on the member's host, from its own db file and a patch
+    CopiedSurvivor    copied_survivor.py    on this machine, from a copy of the member's data dir
+    FileSource        file.py               on this machine, from a backup, a snapshot or salvaged data
+
+The planner calls `verify` and `make_data`. The steps create a source from the journal's plan (kinds.py), and call the
+rest. A further kind needs a subclass, a line in `kinds.kind_of`, and a method of the planner that finds it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import ClassVar, Final, Generic, NamedTuple, TypeVar
+
+from balsad.balsadm.base.journal import Journal
+from balsad.balsadm.base.problem import REFUSED, Problem
+from balsad.balsadm.cluster.cluster_client import ClusterClient
+from balsad.balsadm.history.comparison import KeySet
+from balsad.balsadm.history.key_sets import read_file_keys
+from balsad.balsadm.history.v2_keys import V2State
+from balsad.balsadm.hosts import staging
+from balsad.balsadm.hosts.data_origin import RECORD_NAME, read_marks
+from balsad.balsadm.hosts.db_patch import PatchedDb
+from balsad.balsadm.hosts.host_script import archive_name
+from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.hosts.model.release import series_of
+from balsad.balsadm.hosts.transport.machine import on_all
+from balsad.balsadm.operations.engine.work_files import is_whole_archive
+from balsad.balsadm.operations.member_data.archives import NEW_DB, write_archives
+from balsad.balsadm.operations.member_data.db_metadata import cluster_series, storage_version
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.sources.v2_data import KEPT_V2, V2Comparison, record_kept
+from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.write_loss.kept_data import Kept
+from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
+from balsad.balsadm.survey.write_loss.snapshot_mark import read_mark
+from balsad.server.env import Disk
+from balsad.server.offline.db_file import open_view
+
+Found = TypeVar("Found")
+_NO_QUOTA: Final = 0
+
+
+@dataclass(slots=True)
+class Workspace:
+    """What the sources of one process share. They keep their files in the journal's directory."""
+
+    cluster: ClusterClient
+    journal: Journal
+    v2: V2Comparison = field(default_factory=V2Comparison)
+    staged_patch: str = ""
+    """The ID of the db that this process has had the survivor's host make. That of an earlier one is not used."""
+
+
+class KeyCount(NamedTuple):
+    """The new cluster must have this many keys. Their values are not compared."""
+
+    count_of_keys: int
+
+
+class SameKeys(NamedTuple):
+    """The new cluster must have the keys of a db file, or with a digest. An earlier release may have left neither."""
+
+    path: str
+    digest: str
+
+
+class Source(ABC, Generic[Found]):
+    """`positions` always describe the old data on `hosts`, in the same order. All methods raise Problem."""
+
+    can_change: ClassVar[bool]
+    """Whether it can get writes until the members stop. If so, the new data may have to be made again."""
+    work_file: ClassVar[str] = NEW_DB
+    """Beside the journal: the new db, or what it is made of."""
+    stage_text_id: ClassVar[str] = ""
+    """Describes the step STAGE, if the plan does not list it as a transfer."""
+
+    def __init__(self, plan: ClusterPlan, work: Workspace) -> None:
+        self.plan = plan
+        self._work = work
+        self._journal = work.journal
+
+    # ---- making the new data
+
+    @abstractmethod
+    def verify(self, found: Found) -> bool:
+        """Check that what the planner has found restores, and update `plan`. False if another kind must be used."""
+
+    @abstractmethod
+    def make_data(self) -> ClusterPlan:
+        """Make the new db and each member's archive, if that is possible yet. Returns the updated plan."""
+
+    def stage(self, hosts: Sequence[MemberHost]) -> None:
+        """Put the new db on these hosts while their members still run."""
+        self.ensure_staged(hosts)
+
+    def ensure_staged(self, hosts: Sequence[MemberHost]) -> None:
+        """Send the new db to those of the hosts that lack it."""
+        if self.plan.has_new_db:  # an earlier release had the db in each archive
+            staging.ensure_staged(hosts, self.plan.stamp, self._journal.path(NEW_DB), self.plan.db_id)
+
+    # ---- whether the new data is still current
+
+    @abstractmethod
+    def newer_logs(self, hosts: Sequence[MemberHost]) -> list[DataPosition]:
+        """Return the logs on these hosts that could be the source, and have writes that the new data lacks."""
+
+    def is_outdated_by_interruption(self, with_old_data: Sequence[MemberHost]) -> bool:
+        """Whether a resumed run must make the new data again, even if no member has run meanwhile."""
+        return False
+
+    def find_lost_file(self) -> str:
+        """Return a missing or damaged file of those that the new data is made of; empty if there is none."""
+        plan, journal = self.plan, self._journal
+        if not plan.has_new_db:
+            return ""
+        for host in plan.founding_hosts:
+            if not is_whole_archive(archive := journal.path(archive_name(host.name))):
+                return archive
+        if os.path.exists(v2_keys := journal.path(KEPT_V2)) and not is_json(v2_keys):
+            return v2_keys
+        if lost := self._find_lost_copy():
+            return lost
+        db = journal.path(self.work_file)
+        has_checksum = os.path.exists(db) and staging.identify(db).partition("-")[2] == plan.db_id.partition("-")[2]
+        return "" if has_checksum else db
+
+    def _find_lost_copy(self) -> str:
+        return ""
+
+    # ---- for the data gate, which refuses to lose writes that the plan has not announced
+
+    @abstractmethod
+    def describe(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> Kept:
+        """Return the data that survives, with the evidence of how each member's data relates to it."""
+
+    def read_keys(self) -> KeySet:
+        """Read all keys of the source."""
+        # The new db has a raised revision, which would make it seem ahead of every member.
+        return replace(read_file_keys(self._journal.path(NEW_DB)), revision=self.plan.mark.revision)
+
+    @abstractmethod
+    def lost_v2_keys(self, hosts: Sequence[MemberHost], positions: Sequence[DataPosition]) -> list[V2Loss]:
+        """Return the members that have keys of the v2 API which the new cluster does not get."""
+
+    # ---- the result
+
+    @classmethod
+    def expected_keys(cls, plan: ClusterPlan, directory: str) -> KeyCount | SameKeys:
+        """Say how the new cluster can be compared with the source."""
+        has_file = plan.has_new_db and not plan.source_digest
+        return SameKeys(os.path.join(directory, NEW_DB) if has_file else "", plan.source_digest)
+
+    @property
+    def remaining_copy(self) -> str:
+        """The path of a member's data dir that still has all of the source after the rebuild; empty without one."""
+        return ""
+
+
+@contextmanager
+def refusing() -> Iterator[None]:
+    """For work before any member has stopped. A failure gets the exit code for "nothing was changed"."""
+    try:
+        yield
+    except Problem as problem:
+        problem.code = REFUSED
+        raise
+
+
+def is_json(path: str) -> bool:
+    try:
+        json.loads(Path(path).read_bytes().decode(errors="replace"))
+    except (FileNotFoundError, ValueError):
+        return False
+    return True
+
+
+def quota_of(plan: ClusterPlan) -> int:
+    """The lowest quota of the new members; 0 if none is known."""
+    return min((host.quota_bytes for host in plan.joining_hosts if host.quota_bytes > 0), default=_NO_QUOTA)
+
+
+def write_new_data(
+    plan: ClusterPlan,
+    db: str,
+    directory: str,
+    v2: V2State,
+    drops_v2_keys: bool,
+    source_index: int,
+    patched: PatchedDb | None = None,
+) -> ClusterPlan:
+    """Rewrite a db file for the new cluster, write the archives, and return the updated plan. Raises Problem."""
+    record_kept(directory, v2)
+    marks = tuple(sorted({mark for own_marks in on_all(plan.joining_hosts, read_marks) for mark in own_marks}))
+    data = write_archives(
+        db,
+        plan.founding_hosts,
+        directory,
+        plan.token,
+        plan.old_revision_min,
+        includes_db=False,
+        v2_tree=v2.saved,
+        earlier_marks=marks,
+        source_index=source_index,
+        patched=patched,
+        rebuild=plan.record,
+        skipped_billions=int(plan.may_follow_rebuild),
+    )
+    if plan.later_hosts:
+        Path(directory, RECORD_NAME).write_bytes(data.record.encode())
+    return replace(
+        plan,
+        revision=data.revision,
+        written_cluster_id=f"{data.cluster_id:x}",
+        db_id=data.db_id,
+        drops_v2_keys=drops_v2_keys,
+        keeps_all_v2_keys=not drops_v2_keys,
+    )
+
+
+def with_source_described(
+    plan: ClusterPlan, path: str, disk: Disk | None = None, *, is_partial: bool = False, salvaged_from: str = ""
+) -> ClusterPlan:
+    """Record where the source ends and which releases can open it, before a compaction changes the file."""
+    with open_view(path, disk) as view:
+        mark = read_mark(view, is_partial=is_partial, salvaged_from=salvaged_from)
+        if (series := cluster_series(view)) is not None:
+            plan = replace(plan, former_version=max(plan.former_version, series, key=series_of))
+    return replace(plan, source_mark=mark, source_digest="", data_version=storage_version(path, disk))

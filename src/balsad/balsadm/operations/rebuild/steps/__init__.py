@@ -1,0 +1,1 @@
+"""Executes the plan of a rebuild, and resumes it. Start at operation.py."""

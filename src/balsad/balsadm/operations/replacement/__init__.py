@@ -1,0 +1,1 @@
+"""`recover member`: replaces the data of one member while the others serve. Start at planner.py."""

@@ -1,0 +1,1 @@
+"""`recover space`: compacts and defragments a full database. Start at operation.py."""
