@@ -76,6 +76,7 @@ def test_no_acknowledged_write_is_lost_before_or_during_a_rebuild(kind, tmp_path
         for host in cluster.hosts:
             host.kill()
         lose(leader)
+        assert "starts alone, which gives" in balsadm("recover", "quorum", "--dry-run", "-v").out
 
         result = run("recover", "quorum", "--yes")["result"]
 

@@ -1,9 +1,33 @@
 """A survivor starts alone only if the other members can join it, and then work."""
 
+from types import SimpleNamespace
+
 import pytest
 
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import Release
-from balsad.balsadm.operations.rebuild.route import can_join_later
+from balsad.balsadm.operations.rebuild.plan import ClusterPlan
+from balsad.balsadm.operations.rebuild.route import Reason, Route, can_join_later, choose_route
+
+WITHOUT_ROOT = SimpleNamespace(has_root=False)
+
+
+@pytest.mark.parametrize(
+    ("members", "db", "is_small", "is_serving", "expected"),
+    [
+        (("m1", "m2"), WITHOUT_ROOT, True, True, Route(Reason.SERVING)),
+        (("m2",), WITHOUT_ROOT, True, False, Route(Reason.LEFT_OUT)),
+        (("m1", "m2"), WITHOUT_ROOT, True, False, Route(Reason.SMALL)),
+        (("m1", "m2"), None, False, False, Route(Reason.UNREAD)),
+        (("m1", "m2"), WITHOUT_ROOT, False, False, Route(Reason.NO_ROOT)),
+        (("m1",), WITHOUT_ROOT, False, False, Route(Reason.LARGE, "m1")),
+    ],
+)
+def test_the_first_reason_that_applies_chooses_the_route(members, db, is_small, is_serving, expected):
+    hosts = tuple(MemberHost(name=name, stop="stop", start="start") for name in ("m1", "m2"))
+    plan = ClusterPlan(hosts=hosts, members=members, stamp="s", token="t")
+
+    assert choose_route(plan, "m1", db, is_small=lambda: is_small, is_serving=is_serving) == expected
 
 
 def can_join(versions, series, *, has_auth=False):
