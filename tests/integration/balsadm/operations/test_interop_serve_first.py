@@ -76,7 +76,8 @@ def test_no_acknowledged_write_is_lost_before_or_during_a_rebuild(kind, tmp_path
         for host in cluster.hosts:
             host.kill()
         lose(leader)
-        assert "starts alone, which gives" in balsadm("recover", "quorum", "--dry-run", "-v").out
+        plan = balsadm("recover", "quorum", "--dry-run", "-v").out
+        assert "starts alone, which gives" in plan and "their number with the source" in plan
 
         result = run("recover", "quorum", "--yes")["result"]
 

@@ -152,6 +152,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.place-first": "move the data in {paths:and} aside, and start {members} alone; writes resume",
     "step.join-all": "add {others:and} while it serves; until then, the data is on one disk",
     "step.compare-all": "compare the keys of all members with the source",
+    "step.count-all": "compare the members' keys with each other, and their number with the source",
     "step.await-all": "wait until all members are healthy",
     "finding.root-lacking": "Authentication is enabled, and balsadm has no valid login with the role root. It will check the members' health, but not their keys. With --user root, it also does that, and a large cluster serves sooner.",
     "step.add-member": "add {member} to the cluster, as a learner",

@@ -152,6 +152,7 @@ TEXTS: Final[dict[str, str]] = {
     "step.place-first": "将 {paths:and} 中的数据移到一旁，并单独启动 {members}；此时恢复写入",
     "step.join-all": "在其提供服务期间加入 {others:and}；在此之前数据只在一块磁盘上",
     "step.compare-all": "将所有成员的键与数据源比较",
+    "step.count-all": "相互比较各成员的键，并将键的数量与数据源比较",
     "step.await-all": "等待所有成员恢复健康",
     "finding.root-lacking": "集群已启用认证，而 balsadm 没有具有 root 角色的有效登录凭据。它会检查各成员的健康状态，但不会检查它们的键。加上 --user root 即可同时检查键，大型集群也能更早恢复服务。",
     "step.add-member": "将 {member} 作为 learner 加入集群",

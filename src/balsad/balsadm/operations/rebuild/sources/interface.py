@@ -82,6 +82,8 @@ class Source(ABC, Generic[Found]):
     """Beside the journal: the new db, or what it is made of."""
     stage_text_id: ClassVar[str] = ""
     """Describes the step STAGE, if the plan does not list it as a transfer."""
+    compare_text_id: ClassVar[str] = ""
+    """Describes the step COMPARE, if that does not compare all keys with the source."""
 
     def __init__(self, plan: ClusterPlan, work: Workspace) -> None:
         self.plan = plan

@@ -75,6 +75,7 @@ class _OwnDb(NamedTuple):
 
 class PatchedSurvivor(Survivor):
     work_file = NEW_PATCH
+    compare_text_id = "step.count-all"
 
     def verify(self, found: DataPosition) -> bool:
         """Making the patch verifies the member's data."""

@@ -177,9 +177,8 @@ class NewCluster(Operation[ClusterPlan]):
         if plan.later_hosts:
             steps.append(Step(RebuildStep.JOIN, self._join, fields))
         steps += plan.control_planes.restart_steps(plan.later_hosts)
-        steps.append(
-            Step(RebuildStep.COMPARE, self._await_and_clean_up, text_id="step.await-all" if plan.lacks_root else "")
-        )
+        text_id = "step.await-all" if plan.lacks_root else self._source.compare_text_id
+        steps.append(Step(RebuildStep.COMPARE, self._await_and_clean_up, text_id=text_id))
         return steps
 
     def outcome(self) -> Outcome:
