@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 import tomllib
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -25,6 +26,8 @@ SOURCE: Final = ROOT / "src" / "balsad"
 DIRECTORY: Final = ROOT / "docs" / "reference"
 _NOTICE: Final = "<!-- Generated from the code by `make reference`. Do not edit. -->"
 _CHINESE: Final = ROOT / "tools" / "reference.zh.toml"
+_SHARED_USES_MIN: Final = 10
+"""A flag that means the same in this many commands is described only once."""
 _TEXTS: Final = Texts("en")
 
 
@@ -80,24 +83,38 @@ def _commands() -> Iterator[str]:
     yield _TEXTS("help.value-time") + " See [times and durations](times.md)."
     yield "## Global flags"
     yield _table(("Flag", "Description"), (flag_row(flag, root, _TEXTS) for flag in common_flags()))
-    for group, commands in grouped(root).items():
+    groups = {group: list(_runnable(commands)) for group, commands in grouped(root).items()}
+    uses = Counter(row for commands in groups.values() for command in commands for row in _flag_rows(command))
+    shared = sorted(row for row, count in uses.items() if count >= _SHARED_USES_MIN)
+    yield "## Shared flags"
+    yield _table(("Flag", "Description"), shared)
+    for group, commands in groups.items():
         yield f"## {_TEXTS(f'group.{group}')}"
         for command in commands:
-            yield from _command(command)
+            yield from _command(command, shared)
 
 
-def _command(command: Command) -> Iterator[str]:
-    if command.run:
-        path = path_of(command)
-        yield f"### {path}"
-        yield f"`balsadm {usage_of(command)}`: {_TEXTS(f'help.{path}')}. {usual_command(command, _TEXTS)}".rstrip()
-        if flags := own_flags(command):
-            yield _table(("Flag", "Description"), (flag_row(flag, command, _TEXTS) for flag in flags))
-        if example := _TEXTS.first(f"example.{path}"):
-            yield f"```sh\n{example}\n```"
-    for subcommand in command.commands:
-        if not subcommand.hidden:
-            yield from _command(subcommand)
+def _runnable(commands: Iterable[Command]) -> Iterator[Command]:
+    for command in commands:
+        if command.run:
+            yield command
+        yield from _runnable(subcommand for subcommand in command.commands if not subcommand.hidden)
+
+
+def _flag_rows(command: Command) -> list[tuple[str, str]]:
+    return [flag_row(flag, command, _TEXTS) for flag in own_flags(command)]
+
+
+def _command(command: Command, shared: Sequence[tuple[str, str]]) -> Iterator[str]:
+    path, rows = path_of(command), _flag_rows(command)
+    yield f"### {path}"
+    yield f"`balsadm {usage_of(command)}`: {_TEXTS(f'help.{path}')}. {usual_command(command, _TEXTS)}".rstrip()
+    if own := [row for row in rows if row not in shared]:
+        yield _table(("Flag", "Description"), own)
+    if names := [f"`{row[0].strip()}`" for row in rows if row in shared]:
+        yield f"[Shared flags](#shared-flags): {', '.join(names)}."
+    if example := _TEXTS.first(f"example.{path}"):
+        yield f"```sh\n{example}\n```"
 
 
 def _cluster_file() -> Iterator[str]:
