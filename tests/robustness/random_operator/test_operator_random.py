@@ -75,7 +75,7 @@ def cases(seeds, in_ci):
     ]
 
 
-@pytest.mark.parametrize("seed", cases(SEEDS, in_ci=(5, 21, 256, 382)))
+@pytest.mark.parametrize("seed", cases(SEEDS, in_ci=(5, 21, 256, 382, 1542)))
 def test_a_seed_on_thread_hosts(seed, tmp_path):
     sandbox.run(f"threads,{seed}-{seed},tasks", tmp_path, 900, body=PROGRAM)
 
