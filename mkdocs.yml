@@ -64,6 +64,7 @@ nav:
       - guides/database-space.md
       - guides/deleted-keys.md
       - guides/restore.md
+      - guides/merge.md
       - guides/kubernetes-objects.md
       - guides/repair-by-hand.md
   - Python:
