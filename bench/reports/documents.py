@@ -14,8 +14,9 @@ from bench.reports.published import Headline
 PAGE: Final = "docs/PERFORMANCE.md"
 READMES: Final = ("README.md", "README.zh.md")
 _TIE: Final = ("tie", "持平")
-_NOISE: Final = 0.1
-"""A smaller difference in a ratio names no winner."""
+_NOISE_MIN: Final = 0.8
+_NOISE_MAX: Final = 1.15
+"""The range of a program's ratio to itself. A ratio within it names no winner."""
 _END: Final = "<!-- end -->"
 
 Row = dict[str, Any]
@@ -82,7 +83,7 @@ class Documents:
     def set_headline(self, headline: Headline, median: float, ratios: Sequence[float]) -> None:
         ratio = with_range(median, ratios, ("{:.2f}" if median < 2 else "{:.1f}").format, "x")
         winner = headline.winner_below_1 if median < 1 else headline.winner_above_1
-        if is_tie(ratios) or abs(median - 1) < _NOISE:
+        if is_tie(ratios) or _NOISE_MIN <= round(median, 2) <= _NOISE_MAX:
             winner = _TIE
         for path, label, name in zip(READMES, headline.label, winner, strict=True):
             self.set_row("headlines", [label, ratio, name], path)
