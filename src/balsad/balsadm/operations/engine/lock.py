@@ -63,6 +63,7 @@ class ClusterLock:
         self._hosts: dict[tuple[str, str], HostLock] = {}
         self._claim: TargetClaim | None = None
         self._renewers: list[_Renewer] = []
+        self._host_renewers: dict[_Renewer, HostLock] = {}
 
     @property
     def hosts(self) -> list[MemberHost]:
@@ -89,7 +90,8 @@ class ClusterLock:
             try:
                 if place not in self._hosts and lock.take(creates=is_required):
                     self._hosts[place] = lock
-                    self._renewers.append(_Renewer(lock.renew))
+                    self._renewers.append(renewer := _Renewer(lock.renew))
+                    self._host_renewers[renewer] = lock
             except Problem as problem:
                 if is_required or isinstance(problem, LockedError):
                     raise
@@ -116,9 +118,11 @@ class ClusterLock:
             renewer.forget_lapse()
 
     def release(self, *, has_succeeded: bool = True, is_interrupted: bool = False) -> None:
-        """A lock that cannot be reached expires by itself."""
-        on_all(self._renewers, _Renewer.stop)
-        releases = [lock.expire if is_interrupted else lock.release for lock in self._hosts.values()]
+        """A lock that cannot be reached expires by itself, so an interrupted operation does not wait for its host."""
+        silent = {renewer for renewer in self._host_renewers if is_interrupted and renewer.is_overdue}
+        on_all(self._renewers, lambda renewer: renewer.stop(waits=renewer not in silent))
+        reached = [lock for renewer, lock in self._host_renewers.items() if renewer not in silent]
+        releases = [lock.expire if is_interrupted else lock.release for lock in reached]
         if self._has_lease or self._lease.is_unclaimed:
             releases.append(self._lease.release)
         if self._claim is not None:
@@ -170,6 +174,10 @@ class _Renewer:
         self._thread = threading.Thread(target=self._run, name="lock", daemon=True)
         self._thread.start()
 
+    @property
+    def is_overdue(self) -> bool:
+        return time.time() - self._reached_at > TIMING.lock_ttl_s / 2
+
     def has_lapsed(self) -> bool:
         """Whether the lock may have expired between two renewals."""
         if time.time() - self._attempted_at > TIMING.lock_ttl_s / 2:
@@ -179,9 +187,10 @@ class _Renewer:
     def forget_lapse(self) -> None:
         self._has_lapsed = False
 
-    def stop(self) -> None:
+    def stop(self, *, waits: bool) -> None:
         self._stop.set()
-        self._thread.join(TIMING.lock_ttl_s / 2)
+        if waits:
+            self._thread.join(TIMING.lock_ttl_s / 2)
 
     def _run(self) -> None:
         while not self._stop.wait(TIMING.renew_s):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import threading
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -16,7 +17,9 @@ from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import host_lock
 from balsad.balsadm.operations.engine.host_lock import HostLock, LockedError, Owner, is_overtaken
+from balsad.balsadm.operations.engine.lock import ClusterLock
 from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
+from tests.kit.waiting import TIMEOUT_S
 
 OTHER = Owner("20261218-151200", 2)
 
@@ -61,6 +64,23 @@ def test_the_lock_of_a_dead_holder_is_waited_out(lock: HostLock, monkeypatch: py
     lock.take(creates=True)
 
     assert replace(lock, owner=OTHER).take()
+
+
+def test_an_interrupted_operation_does_not_wait_for_a_silent_host(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expired, has_ended = [], threading.Event()
+    monkeypatch.setattr(TIMING, "lock_ttl_s", 3)
+    monkeypatch.setattr(HostLock, "renew", lambda lock: lock.host.name == "m1" or has_ended.wait(TIMEOUT_S))
+    monkeypatch.setattr(HostLock, "expire", lambda lock: expired.append(lock.host.name))
+    locks = ClusterLock(None, OTHER)
+    locks.take_hosts([MemberHost(name=name, data_dir=str(tmp_path / name)) for name in ("m1", "m2")], is_required=True)
+    time.sleep(TIMING.lock_ttl_s / 2 + 0.1)
+
+    locks.release(has_succeeded=False, is_interrupted=True)
+    has_ended.set()
+
+    assert expired == ["m1"]
 
 
 def test_the_lock_of_an_earlier_release_blocks_for_a_minute(lock: HostLock) -> None:
