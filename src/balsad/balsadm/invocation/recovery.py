@@ -27,6 +27,7 @@ from balsad.balsadm.doctor.checks import CHECKS
 from balsad.balsadm.doctor.control_plane.check import check_control_plane
 from balsad.balsadm.doctor.control_plane.empty_store import find_empty_store
 from balsad.balsadm.doctor.health import Examination, examine
+from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
 from balsad.balsadm.invocation.context import Context
@@ -151,6 +152,8 @@ class Recovery:
             self._act(report, situation, action)
             if self.output.code or self.context.flags.on("dry-run"):
                 return
+            if situation.id is SituationId.UNFINISHED_REBUILD:
+                self._advise_on_clients(report)
             if action in self.attempted:
                 self._forget_answers(situation)
             report, situation = self._settled()
@@ -272,7 +275,7 @@ class Recovery:
         if not answer.changes:  # it has shown something, and the question is still open
             return True
         self.output.adopt(step)
-        self.steps.append({"command": str(answer.line), "action": None, "code": step.code, "result": step.result})
+        self.steps.append({"command": str(answer.line), "code": step.code, "result": step.result})
         has_taken_over = answer.name == self.context.name
         return not (step.code or has_taken_over or self.context.flags.on("dry-run"))
 
@@ -290,6 +293,11 @@ class Recovery:
                 self._rebuild(report, situation, action)
             case Operate():
                 self._operate(report, situation, action)
+
+    def _advise_on_clients(self, report: Examination) -> None:
+        """The interrupted run would have ended with this. Kubernetes is restarted for the operator."""
+        if all(visit.installation.installer is not Installer.KUBEADM for visit in report.visits.values()):
+            self.output.show(Report(later_steps=[NextStep(Note("clients.after-rebuild", {}))]))
 
     def _record_new_cluster(self, action: RecordNewCluster) -> None:
         plan = [self.context.text("step.record-new-id", id=action.cluster_id)]
@@ -328,7 +336,7 @@ class Recovery:
         settle_declined(self.context, report.facts, report.visits)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
             self.output.show(ways_to_merge([copy for copy in declined if copy.name not in self._earlier_states]))
-        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
 
     def _name_briefly(self, copies: Sequence[DataCopy]) -> str:
         """Name the last copy of each history, and count the others. `-v` and JSON name all."""
@@ -419,7 +427,7 @@ class Recovery:
         self.dialog.announce_start(situation)
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
-        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
         started = self._await_started({host.name: ProcessWatch(host) for host in hosts})
         with self.output.findings_as("result"):
             self.output.report(*disabled_at_boot([host for host in hosts if host.name in started]))

@@ -2,11 +2,13 @@
 
 import shutil
 from contextlib import contextmanager
+from unittest.mock import Mock
 
 import pytest
 
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.operations.rebuild.steps import joining as later_members
+from balsad.balsadm.operations.replacement import operation as replacement
 from balsad.client.sync import Client
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.integration.balsadm.operations.test_interop_serve_first import lose, run
@@ -76,12 +78,29 @@ def test_another_machine_with_the_old_cluster_file_finishes_the_rebuild(before, 
                 assert finding(run(*command, code=1), "rebuild-unfinished")["facts"]["members"] == "m2, m3"
             assert commands(run("recover", "--yes")) == ["", "recover member m2", "recover member m3"]
 
-        assert commands(run("recover", "--yes")) == ["recover abandon"]
+        returned = run("recover", "--yes")
+        assert (commands(returned), returned.get("next")) == (["recover abandon"], None)
         assert keys_of(cluster) == {b"load/before", b"load/alone"}
         assert "rebuild-unfinished" not in str(run("status"))
         assert len(cluster.hashes()) == 1
         with Client([cluster[0].client_url], timeout=TIMEOUT_S) as client:
             assert [member.isLearner for member in client.cluster.members().members] == [False] * 3
+
+
+def test_a_repair_that_another_machine_has_finished_is_not_advised_again(tmp_path, monkeypatch):
+    with without_majority(tmp_path, monkeypatch, size=2) as cluster:
+        interrupt_rebuild(monkeypatch, "add_member")
+        with monkeypatch.context() as patch, another_machine(cluster, monkeypatch):
+            patch.setattr(replacement, "add_member", Mock(side_effect=KeyboardInterrupt))
+            run("recover", "--yes", code=4)
+
+        assert balsadm("recover", "--yes").out.count("Restart clients") == 1
+
+        with another_machine(cluster, monkeypatch):
+            assert run("recover", "abandon", "--yes")["next"] == ["balsadm recover"]
+        cluster[1].stop()
+        (start,) = run("recover", "--yes")["result"]["steps"]
+        assert "action" not in start
 
 
 def test_another_machine_changes_nothing_while_the_rebuild_runs_or_a_record_is_edited(tmp_path, monkeypatch):

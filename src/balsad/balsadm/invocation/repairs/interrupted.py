@@ -12,9 +12,11 @@ from balsad.balsadm.base.state_dir import state_dir, state_root
 from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.delegation import DelegatedContext
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.operations.engine.steps import COMMAND_LINE
 from balsad.balsadm.output.report import Report
+from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note
 
 
@@ -33,7 +35,10 @@ def abandon_operation(launcher: Launcher) -> None:
     context = launcher.context
     runner = launcher.make_runner()
     if (journal := runner.interrupted) is not None:
-        runner.abandon(journal)
+        commands = runner.abandon(journal)
+        if isinstance(context, DelegatedContext):  # `recover` is already running
+            commands = [command for command in commands if command != RECOVER]
+        context.output.suggest(commands)
     else:
         _report_none(context)
 

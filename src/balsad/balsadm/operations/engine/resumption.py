@@ -10,12 +10,12 @@ from balsad.balsadm.base.journal import (
     Journal,
     OutdatedError,
 )
-from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem, UserWanted
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import HostUnreachable, visiting
 from balsad.balsadm.operations.engine import abandon
 from balsad.balsadm.operations.engine.host_checks import check_disks
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken
@@ -25,9 +25,12 @@ from balsad.balsadm.operations.engine.steps import (
 )
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data
+from balsad.balsadm.survey.table.situation import RECOVER
 
 USER: Final = "user"
 """The journal fact with the name of the etcd user as which the first run has logged in."""
+_VISIT_S: Final = 5.0
+"""An operation is often abandoned because a host is lost."""
 
 
 class PlanOvertaken(Problem):
@@ -36,8 +39,23 @@ class PlanOvertaken(Problem):
 
 def refuse_overtaken(journal: Journal) -> None:
     """Raises Problem if another operation has run since this one was interrupted: its plan is outdated."""
-    if is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)]):
+    if _was_overtaken(journal):
         raise PlanOvertaken("operation-overtaken", code=REFUSED, repair=journal.id)
+
+
+def advice_after_abandoning(operation: Operation[Any]) -> list[Advice]:
+    """Call this before the locks are released. A repair is not advised again if another may have done its work."""
+    commands = operation.way_forward()
+    first = commands[0]
+    if RECOVER not in commands and isinstance(first, NextCommand) and first.subcommand.startswith("recover "):
+        with visiting(_VISIT_S, may_prompt=True):
+            if _was_overtaken(operation.journal):
+                return [RECOVER]
+    return commands
+
+
+def _was_overtaken(journal: Journal) -> bool:
+    return is_overtaken([HostLock(host, Owner.of(journal)) for host in abandon.locked_hosts(journal)])
 
 
 def require_same_cluster(operation: Operation[Any]) -> None:

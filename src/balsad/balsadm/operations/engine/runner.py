@@ -34,7 +34,7 @@ from balsad.balsadm.base.journal import (
     refuse_second,
     unfinished,
 )
-from balsad.balsadm.base.next_command import balsadm
+from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.base.problem import FAILED, PARTLY, REFUSED, PlanChanged, Problem, UserWanted
 from balsad.balsadm.base.state_dir import state_dir
@@ -257,15 +257,15 @@ class Runner:
             raise problem.suggest(balsadm("recover abandon"), balsadm("recover resume", "--yes")) from None
         resumption.refuse_overtaken(journal)
 
-    def abandon(self, journal: Journal) -> None:
-        """Report what is half done, and give the operation up after a confirmation."""
+    def abandon(self, journal: Journal) -> list[Advice]:
+        """Report what is half done, and give the operation up after a confirmation. Returns the commands to advise."""
         output, cluster = self.output, connect(self.session, may_be_down=True)
         with closing(journal):
             journal.resume(accepts_damage=True)
             try:
                 operation = kind_of(journal)(cluster, journal)
                 lines = {step.id: self._describe(step) for step in operation.steps()}
-                hosts, commands = operation.intent().hosts, operation.way_forward()
+                hosts, commands = operation.intent().hosts, resumption.advice_after_abandoning(operation)
             except UnreadablePlanError:
                 lines, hosts, commands = {step_id: step_id for step_id in journal.begun}, (), [balsadm("doctor")]
             states = {step_id: journal.state_of(step_id) for step_id in lines}
@@ -277,7 +277,7 @@ class Runner:
         record_progress(self.session, cluster)
         self._claim(journal).close(has_succeeded=False)
         output.show(Report(result=[Note("abandon.closed", {"id": journal.id, "path": journal.directory})]))
-        output.suggest(commands)
+        return commands
 
     def observation_s(self, journal: Journal) -> float:
         if self.observe_s is not None:
