@@ -49,7 +49,11 @@ def test_an_operation_survives_a_power_cut_after_each_step(operation, fault, ser
 BEFORE_JOINS = [f"{step}:done" for step in ("plan", "stage-all", "stop-all", "fetch-source", "apply-log", "make-all")]
 DURING_JOINS = ["place-all:done", *(f"join-all:begun#{number}" for number in range(2, 6)), "join-all:done"]
 MEMBER_STEPS = [f"{step}:done" for step in ("plan", "stop-member", "exchange", "make-data", "place-data")]
-MOMENTS = {"rebuild": [*BEFORE_JOINS, *DURING_JOINS, "compare-all:done"], "member": MEMBER_STEPS}
+MOMENTS = {
+    "rebuild": [*BEFORE_JOINS, *DURING_JOINS, "compare-all:done"],
+    "member": MEMBER_STEPS,
+    "restore": ["stop-all:done", "place-all:done"],
+}
 
 
 def test_another_host_finishes_a_rebuild_that_was_killed_during_a_join(tmp_path):
