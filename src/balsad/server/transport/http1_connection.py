@@ -275,13 +275,17 @@ class Http1Connection:
         self.answer = None
         self.request = None
         self.head_bytes = 0
+        was_open = self.open_body is not None
         self._drop_body()
         if self.state == CLOSED:
             return
         if self.overhead_bytes:
             self._count_overhead()
         if self.state == READING_BODY:
-            self.linger(self.limits.http_linger_s)
+            if keep and was_open:
+                self._discard_open_body()
+            else:
+                self.linger(self.limits.http_linger_s)
             return
         if not keep or self.closing or self.draining:
             self.close_after_output()
@@ -293,6 +297,13 @@ class Http1Connection:
                 # Not at once: the next request must not see the partial state of the code that is still responding.
                 self._yield_to_loop()
             self._set_timer()
+
+    def _discard_open_body(self) -> None:
+        """Skip to the next request. The response has ended first, and its head did not announce a close."""
+        self.reader = DiscardedBody(lambda: self.answered(keep=True))
+        self.may_open_body = False
+        self._maybe_resume_reading()
+        self._set_timer()
 
     def upgrade(self, websocket: WebSocket) -> None:
         self.answer = self.websocket = websocket

@@ -148,6 +148,27 @@ def test_broken_json_is_an_error_at_first_and_later_ends_the_requests(member, br
         assert [list(json.loads(line)) for line in connection.getresponse()] == [["result"]]
 
 
+@pytest.mark.parametrize("rest", [b"", chunk(RENEWAL * 10_000)], ids=len)
+def test_the_connection_is_kept_if_the_response_ends_before_the_body(member, rest):
+    with open_body(member) as connection:
+        connection.send(chunk(RENEWAL + b"nonsense"))
+        with connection.getresponse() as response:
+            assert json.load(response)["result"] and not response.will_close
+        connection.send(rest + chunk(b""))
+
+        connection.request("POST", "/v3/lease/keepalive", RENEWAL)
+        assert json.load(connection.getresponse())["result"]["TTL"] == "9000"
+
+
+def test_a_body_that_goes_on_and_on_after_its_response_is_cut_off(member):
+    with open_body(member) as connection:
+        connection.send(chunk(RENEWAL + b"nonsense"))
+        connection.getresponse().read()
+        with pytest.raises(ConnectionError):
+            for _ in range(1000):
+                connection.send(chunk(b" " * MIB))
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("excess", [b'"%b"' % (b"x" * 16 * MIB), b"[%b0]" % (b"0," * 250_000)], ids=["bytes", "values"])
 def test_the_limits_apply_to_each_request_and_not_to_the_body(member, excess):
