@@ -307,6 +307,13 @@ class Http2Base:
             self.is_dirty = True
             self.server.add_dirty(self)
 
+    def write_gathered(self) -> None:
+        """Write the output so far as a piece of its own. Unlike `flush`, this lets no stream continue."""
+        if self.out and self.state != CLOSED:
+            data = b"".join(self.out)
+            self.out.clear()
+            self.sink.write(data)
+
     def flush(self) -> None:
         """Write the gathered output."""
         out = self.out

@@ -149,6 +149,7 @@ class Http2Exchange(Stream):
             self.end_with(self._head(status, headers, len(body), True))
         else:
             self.connection.out.append(self._head(status, headers, len(body), False))
+            self._write_before_reset()
             self.end_with_data(body)
         self.detach()
 
@@ -168,8 +169,14 @@ class Http2Exchange(Stream):
     def end(self) -> None:
         """End the response."""
         if not self.closed:
+            self._write_before_reset()
             self.end_with(frame(DATA, FLAG_END_STREAM, self.stream_id, b""))
             self.detach()
+
+    def _write_before_reset(self) -> None:
+        """A response that ends before its request is followed by a reset. curl 7.88 loses it if both arrive as one."""
+        if not self.recv_closed:
+            self.connection.write_gathered()
 
     def _head(self, status: int, headers: Mapping[str, str], length: int | None, is_all: bool) -> bytes:
         fields: list[tuple[bytes, bytes]] = []

@@ -109,6 +109,21 @@ def test_curl_gets_a_response_to_each_request_while_its_body_is_open(name, versi
     wait_until(lambda: server.metric(WATCHERS) == 0, "the watches end with their client")
 
 
+@pytest.mark.parametrize("body", [b"nonsense", RENEWAL + b"nonsense"], ids=["error", "result"])
+def test_curl_shows_a_response_that_ends_at_once_over_http2(member, body):
+    if shutil.which("curl") is None:
+        pytest.skip("curl is not installed")
+    url = f"https://127.0.0.1:{member.tls_port}/v3/lease/keepalive"
+    command = ["curl", "-sNk", "--noproxy", "*", "--http2", "-X", "POST", "-T", ".", url]
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as process:
+        try:
+            process.stdin.write(body)
+            assert select.select([process.stdout], [], [], TIMEOUT_S)[0]
+            assert process.stdout.read(MIB).startswith(b"{")
+        finally:
+            process.kill()
+
+
 @contextlib.contextmanager
 def open_body(member, path="/v3/lease/keepalive"):
     with contextlib.closing(http.client.HTTPConnection(member.address, timeout=TIMEOUT_S)) as connection:
