@@ -321,6 +321,7 @@ class WatchHub:
             watcher.min_revision = max(watcher.start_revision, current + 1)
             self._make_synced(watcher)
         else:
+            self.retention.add_resuming(watcher, self._store.compact_revision)
             self._make_unsynced(watcher)
 
     def drop(self, watcher: Watcher) -> None:

@@ -1,4 +1,4 @@
-"""Retention of compacted revisions for watchers that were synced and have fallen behind.
+"""Retention of compacted revisions for watchers that have fallen behind, or that began at a past revision.
 
 A large revision or a burst of writes puts a watcher behind, however fast its client reads. A compaction takes effect
 for all other requests at once, but deletes nothing until these watchers have passed it:
@@ -35,6 +35,11 @@ class WatchRetention:
         self.ticks = 0
         self.is_space_short: Callable[[], bool] | None = None
         self._urgent_revision = -1
+
+    def add_resuming(self, watcher: Watcher, compact_revision: int) -> None:
+        """Let later compactions wait for a watcher that begins in the past. It never holds up an earlier one."""
+        if watcher.min_revision > compact_revision or watcher.min_revision == compact_revision == self.oldest_revision:
+            self.lagging[watcher] = 0
 
     def tick(self) -> None:
         """Charge one tick to each watcher that waits for its client."""

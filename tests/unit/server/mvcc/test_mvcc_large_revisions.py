@@ -138,6 +138,21 @@ def test_a_compaction_waits_for_the_events_and_their_previous_values(events_at_o
     assert (reader.is_canceled, newcomer.is_canceled) == (False, True)
 
 
+@pytest.mark.parametrize(("key", "end"), RANGES[:5])
+@pytest.mark.parametrize("compacted", [0, 5])
+def test_a_compaction_waits_for_a_watcher_that_began_in_the_past(key, end, compacted):
+    def events(is_compacted_meanwhile):
+        store = filled()
+        delete_all(store)
+        assert not compacted or finishes(store.compact(compacted))
+        reader = Reader(store, key, end, start=5)
+        assert not is_compacted_meanwhile or finishes(write_and_compact(store))
+        settle(store)
+        return [event for events in reader.responses for event in events if event.kv.mod_revision <= DELETED_AT]
+
+    assert events(True) == events(False) != []
+
+
 @pytest.mark.parametrize(
     ("read_bytes", "ticks"), [(0, CLIENT_TICKS_MAX), (50_000, CLIENT_TICKS_MAX), (1 << 20, WAIT_TICKS_MAX)]
 )
