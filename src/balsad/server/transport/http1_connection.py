@@ -19,6 +19,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.server.observe.limit_log import Limit
+from balsad.server.transport import http1_bounds as bounds
 from balsad.server.transport.http import BodyReader, HttpRequest
 from balsad.server.transport.http1_request import (
     BadRequestError,
@@ -49,18 +50,6 @@ LINGERING: Final = 4
 would lose the response."""
 UPGRADED: Final = 5
 
-OUT_PIECES_MAX: Final = 64
-REQUESTS_PER_ITERATION_MAX: Final = 64
-PIECE_BYTES: Final = 16 << 10
-"""Bytes read of a chunked body before the time is checked: it may have thousands of chunks."""
-# Bytes read ahead of pipelined requests.
-AHEAD_BYTES_MAX: Final = 64 * 1024
-SMALL_HEAD_BYTES: Final = 2048
-"""Request heads up to this size are not charged to the budget."""
-HALF_CLOSED_S: Final = 1.0
-"""Time for a response after the client has ended its side. It may be gone; Go's net/http gives it up at once."""
-
-ENDLESS: Final = 1 << 62
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
 
@@ -145,7 +134,7 @@ class Http1Connection:
         if self.state == RESPONDING and not responder.started and not self.secure:
             self.closing = True
             self._disarm()
-            self.timer_tick = self.server.arm(self, HALF_CLOSED_S)
+            self.timer_tick = self.server.arm(self, bounds.HALF_CLOSED_S)
             return True
         return False
 
@@ -189,7 +178,7 @@ class Http1Connection:
             self._advance()
         if self.open_body is not None and self.open_body.is_full:
             self.sink.pause_reading()
-        if len(self.buffered) > AHEAD_BYTES_MAX and self.state in (RESPONDING, UPGRADED):
+        if len(self.buffered) > bounds.AHEAD_BYTES_MAX and self.state in (RESPONDING, UPGRADED):
             self.sink.pause_reading()
             if self.state == RESPONDING:
                 self._arm()  # nothing shows now whether the client has gone
@@ -210,8 +199,8 @@ class Http1Connection:
             self.close()
         elif self.closing and (self.paused or self.written_bytes > self.written_at_timer):
             self.written_at_timer = self.written_bytes
-            self.timer_tick = self.server.arm(self, HALF_CLOSED_S)
-        elif self.closing or (len(self.buffered) > AHEAD_BYTES_MAX and self.answer and self.answer.is_endless):
+            self.timer_tick = self.server.arm(self, bounds.HALF_CLOSED_S)
+        elif self.closing or (len(self.buffered) > bounds.AHEAD_BYTES_MAX and self.answer and self.answer.is_endless):
             self.close()  # an idle stream: without a write, nothing would show that its client has gone
 
     # Methods for responses and the server.
@@ -275,15 +264,17 @@ class Http1Connection:
         self.answer = None
         self.request = None
         self.head_bytes = 0
-        was_open = self.open_body is not None
+        may_skip_body = keep and self.open_body is not None
         self._drop_body()
         if self.state == CLOSED:
             return
         if self.overhead_bytes:
             self._count_overhead()
         if self.state == READING_BODY:
-            if keep and was_open:
-                self._discard_open_body()
+            if may_skip_body:  # the response has ended first, and its head did not announce a close
+                self.reader, self.may_open_body = DiscardedBody(lambda: self.answered(keep=True)), False
+                self._maybe_resume_reading()
+                self._set_timer()
             else:
                 self.linger(self.limits.http_linger_s)
             return
@@ -297,13 +288,6 @@ class Http1Connection:
                 # Not at once: the next request must not see the partial state of the code that is still responding.
                 self._yield_to_loop()
             self._set_timer()
-
-    def _discard_open_body(self) -> None:
-        """Skip to the next request. The response has ended first, and its head did not announce a close."""
-        self.reader = DiscardedBody(lambda: self.answered(keep=True))
-        self.may_open_body = False
-        self._maybe_resume_reading()
-        self._set_timer()
 
     def upgrade(self, websocket: WebSocket) -> None:
         self.answer = self.websocket = websocket
@@ -410,10 +394,10 @@ class Http1Connection:
         started = self.server.stopwatch() if self.buffered else 0.0
         try:
             while self.buffered and not self.paused and self.state in (READING_HEAD, READING_BODY, UPGRADED):
-                if self.served >= REQUESTS_PER_ITERATION_MAX:
+                if self.served >= bounds.REQUESTS_PER_ITERATION_MAX:
                     self._yield_to_loop()
                     break
-                if len(self.out) >= OUT_PIECES_MAX:
+                if len(self.out) >= bounds.OUT_PIECES_MAX:
                     self.flush()
                     continue
                 if self.state == READING_HEAD:
@@ -510,12 +494,12 @@ class Http1Connection:
             responder.respond(417, {"Connection": "close"}, b"")
             return False
         self.answer = responder
-        self.head_bytes = stop if stop > SMALL_HEAD_BYTES else 0
+        self.head_bytes = stop if stop > bounds.SMALL_HEAD_BYTES else 0
         self._drop_body()
         self.body_left = head.length
         self.state = READING_BODY
         self.may_open_body = self.server.takes_open_body is not None and self.server.takes_open_body(request)
-        body_bytes_max = ENDLESS if self.may_open_body else self.limits.http_body_bytes_max
+        body_bytes_max = bounds.ENDLESS if self.may_open_body else self.limits.http_body_bytes_max
         if self.server.http_begin is not None:
             wanted = self.server.http_begin(request, responder)
             if self.state != READING_BODY:
@@ -524,7 +508,7 @@ class Http1Connection:
                 body_bytes_max = wanted
             else:
                 self.reader = wanted or self.reader
-                body_bytes_max = ENDLESS
+                body_bytes_max = bounds.ENDLESS
         if head.length > body_bytes_max:
             raise TooLargeError("413 Request Entity Too Large", "a body", body_bytes_max)
         if expect and (head.is_chunked or head.length):
@@ -539,7 +523,7 @@ class Http1Connection:
         data = self.buffered
         if self.chunked is not None:
             is_sliced = self.reader is None or isinstance(self.reader, OpenBody | DiscardedBody)
-            piece = data[:PIECE_BYTES] if is_sliced else data
+            piece = data[: bounds.PIECE_BYTES] if is_sliced else data
             done, pos = self.chunked.feed(piece, 0)
             self.buffered = data[pos:]
             for part in self.chunked.parts:
