@@ -88,7 +88,7 @@ def choose_route(
     CANNOT_JOIN   another member could not join, or would not work then (`can_join_later`)       all
     LARGE         otherwise                                                                      the candidate
 
-    With the kinds of source, that makes six routes:
+    With the kind of source (sources/kinds.py), that makes six routes. Salvaged data is a file that counts as UNREAD.
 
     source                                                    LARGE                      any other reason
     a survivor                                                patched on its host        copied, sent to all hosts

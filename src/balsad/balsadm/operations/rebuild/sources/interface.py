@@ -6,7 +6,8 @@
     FileSource        file.py               on this machine, from a backup, a snapshot or salvaged data
 
 The planner calls `verify` and `make_data`. The steps create a source from the journal's plan (kinds.py), and call the
-rest. A further kind needs a subclass, a line in `kinds.kind_of`, and a method of the planner that finds it.
+rest. A further kind needs a subclass, a field of the plan by which `kinds.kind_of` knows it, and a `_from_...` method
+of the planner that finds it and calls `choose_route`.
 """
 
 from __future__ import annotations
