@@ -6,7 +6,7 @@ import json
 from typing import Any, Final
 
 from balsad.balsadm.commands import declared
-from balsad.balsadm.commands.shapes import Maybe
+from balsad.balsadm.commands.shapes import Maybe, OrNull
 from balsad.ctl.console import Console
 
 FINDING: Final = {
@@ -41,6 +41,9 @@ def schema_of(command: str) -> dict[str, Any]:
 def _schema(shape: Any) -> dict[str, Any]:
     if isinstance(shape, Maybe):
         return _schema(shape.shape)
+    if isinstance(shape, OrNull):
+        inner = _schema(shape.shape)
+        return {**inner, "type": [inner["type"], "null"]}
     if isinstance(shape, list):
         return {"type": "array", "items": _schema(shape[0])}
     if isinstance(shape, dict):

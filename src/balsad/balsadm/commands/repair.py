@@ -26,6 +26,7 @@ from balsad.balsadm.commands.shapes import (
     RESPONSIBLE,
     TEXT,
     Maybe,
+    OrNull,
 )
 from balsad.ctl.command import Command
 from balsad.ctl.flags import Flag
@@ -66,7 +67,7 @@ def commands() -> list[Command]:
                 "unverified": [str],
                 "possible_losses": [POSSIBLE_LOSS],
                 "plan": [str],
-                "steps": [{"command": str, "action": Maybe({}), "code": int, "result": {}}],
+                "steps": [{"command": str, "action": Maybe(OrNull({})), "code": int, "result": {}}],
                 "copies": [COPY],
             },
             commands=_recover(),

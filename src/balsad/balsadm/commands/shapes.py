@@ -17,6 +17,12 @@ class Maybe(NamedTuple):
     shape: Any
 
 
+class OrNull(NamedTuple):
+    """A value that may be null."""
+
+    shape: Any
+
+
 MEMBER: Final = {
     "name": str,
     "id": str,

@@ -275,7 +275,7 @@ class Recovery:
         if not answer.changes:  # it has shown something, and the question is still open
             return True
         self.output.adopt(step)
-        self.steps.append({"command": str(answer.line), "code": step.code, "result": step.result})
+        self.steps.append({"command": str(answer.line), "action": None, "code": step.code, "result": step.result})
         has_taken_over = answer.name == self.context.name
         return not (step.code or has_taken_over or self.context.flags.on("dry-run"))
 
@@ -303,7 +303,7 @@ class Recovery:
         plan = [self.context.text("step.record-new-id", id=action.cluster_id)]
         self.context.confirm(plan)
         update_cluster_file(self.session, self.output.text, action.cluster_id, {})
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         self.session.close()
 
     def _restart_control_planes(self, report: Examination, action: RestartControlPlanes) -> None:
@@ -312,7 +312,7 @@ class Recovery:
         plan = [self.context.text("step.restart-control-plane", members=", ".join(action.members))]
         self.context.confirm(plan)
         run_action(self.session, control_planes.restart_action())
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         with self.output.findings_as("result"):
             self.output.report(*control_planes.await_ready(self.output, hosts))
 
@@ -336,7 +336,7 @@ class Recovery:
         settle_declined(self.context, report.facts, report.visits)
         if self.steps:  # `--from` was the answer about other servers, for which no merge was offered
             self.output.show(ways_to_merge([copy for copy in declined if copy.name not in self._earlier_states]))
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
 
     def _name_briefly(self, copies: Sequence[DataCopy]) -> str:
         """Name the last copy of each history, and count the others. `-v` and JSON name all."""
@@ -427,7 +427,7 @@ class Recovery:
         self.dialog.announce_start(situation)
         self.context.confirm(plan)
         start_members(self.session, hosts, hung)
-        self.steps.append({"command": "", "code": 0, "result": {"plan": plan}})
+        self.steps.append({"command": "", "action": None, "code": 0, "result": {"plan": plan}})
         started = self._await_started({host.name: ProcessWatch(host) for host in hosts})
         with self.output.findings_as("result"):
             self.output.report(*disabled_at_boot([host for host in hosts if host.name in started]))

@@ -100,7 +100,7 @@ def test_a_repair_that_another_machine_has_finished_is_not_advised_again(tmp_pat
             assert run("recover", "abandon", "--yes")["next"] == ["balsadm recover"]
         cluster[1].stop()
         (start,) = run("recover", "--yes")["result"]["steps"]
-        assert "action" not in start
+        assert start["action"] is None
 
 
 def test_another_machine_changes_nothing_while_the_rebuild_runs_or_a_record_is_edited(tmp_path, monkeypatch):
