@@ -77,6 +77,7 @@ OTHER_STATES = {
     "unstarted": (Health.UNSTARTED, HostEvidence(access=HostAccess.BLANK, host="host")),
     "unjoined": (Health.UNSTARTED, replace(EXAMINED, data=DataState.MISSING, installed_name="n3")),
     "foreign": (Health.STOPPED, replace(EXAMINED, data=DataState.OUTDATED, data_of="ff", revision=500)),
+    "unrestored": (Health.DOWN, replace(EXAMINED, is_running=True, data=DataState.OUTDATED, data_of="ff")),
     "readded": (Health.UNSTARTED, replace(EXAMINED, data=DataState.DAMAGED, installed_name="n3")),
     "misfed": (Health.STOPPED, replace(EXAMINED, wrong_keys=WrongKeys(is_from_leader=True))),
     "miscopied": (Health.STOPPED, replace(EXAMINED, wrong_keys=WrongKeys(is_from_leader=False))),

@@ -321,6 +321,14 @@ def test_the_record_of_a_rebuild_does_not_settle_recent_files_by_their_revision_
     assert [is_declined(copy, current) for copy in copies] == [False, False, True, True]
 
 
+def test_a_rebuild_that_has_no_quorum_does_not_settle_the_members_that_run_on_their_old_data():
+    running = DataCopy(kind=CopyKind.MEMBER, name="m2", revision=500, is_running=True)
+    serving = replace(YOUNG, choices=Choices(rebuilt_at=1000000041))
+
+    assert is_declined(running, serving)
+    assert not is_declined(running, replace(serving, needs_new_cluster=True))
+
+
 def test_the_record_of_a_rebuild_keeps_the_choices_that_were_made_before_it():
     record = parse_record(
         '{"format": 1, "revision": 141, "rebuilt_at": 141, "source_revision": 41, "earlier_marks": ["mark"]}'

@@ -52,6 +52,11 @@ def test_a_running_majority_that_refuses_connections_may_serve_others(second, te
     assert state_headline("prod", survey("damaged", second, "firewalled"), []).note.text_id == text_id
 
 
+@pytest.mark.parametrize(("second", "text_id"), [("unrestored", "status.unknown"), ("foreign", "status.no-leader")])
+def test_a_silent_majority_that_runs_on_other_data_may_serve_others(second, text_id):
+    assert state_headline("prod", survey("stopped", second, "unrestored"), []).note.text_id == text_id
+
+
 def test_a_rejected_members_files_are_offered_if_no_member_has_other_data():
     situation = situations(survey("empty", "empty", "foreign"))[0]
 

@@ -15,6 +15,7 @@ from balsad.balsadm.output.terminal import Color
 from balsad.balsadm.survey.logs.member_log import describe_deaths
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import DataCopy
+from balsad.balsadm.survey.readings.host import DataState
 from balsad.balsadm.survey.table.actions import AddOnHost
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers, Condition
@@ -34,8 +35,8 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
     """The verdict on the members, in one sentence."""
     health = cluster_health(members)
     state = facts.state or health.state
-    if state is ClusterState.NO_QUORUM and Case(facts, Answers()).have_quorum(Condition.NOT_LISTENING):
-        state = ClusterState.UNKNOWN  # a firewall may reject only this machine
+    if state is ClusterState.NO_QUORUM and _may_serve_unseen(Case(facts, Answers())):
+        state = ClusterState.UNKNOWN
     fields = {
         "name": name,
         "alive": health.healthy_voters,
@@ -49,6 +50,16 @@ def state_headline(name: str, facts: Facts, members: Sequence[MemberStatus]) -> 
     if full and may_accept_writes:
         return Headline(Note("status.out-of-descriptors", {**fields, "members": ", ".join(full)}), Color.ERROR)
     return Headline(Note(f"status.{state}", fields), _STATE_COLORS.get(state, Color.ERROR))
+
+
+def _may_serve_unseen(case: Case) -> bool:
+    """Whether a majority runs, but does not respond here.
+
+    A firewall may reject only this machine. Or the data of a restore has reached only the member that was asked.
+    """
+    silent = [member for member in case.facts.voters if member.host.is_running and not member.responds]
+    with_other_data = sum(member.host.data is DataState.OUTDATED for member in silent)
+    return case.have_quorum(Condition.NOT_LISTENING) or with_other_data >= case.quorum
 
 
 def fault_headline(texts: Texts, state: Headline, situation_id: str) -> Headline:

@@ -44,7 +44,7 @@ from balsad.balsadm.survey.member_files.positions import DataPosition, read_posi
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
 from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept
-from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss
+from balsad.balsadm.survey.write_loss.lost_writes import LostWrites, V2Loss, with_earlier_losses
 from balsad.balsadm.texts import Note
 
 LOST_WRITES: Final = "lost_writes"
@@ -261,7 +261,7 @@ class DataGate:
             keys, self._unread, self._digests = compare_displaced(
                 self._cluster, self._output, kept, displacement.kept_keys, hosts, positions, serving
             )
-            keys += tuple(loss for loss in self._announced.keys if loss.members[0] not in names)
+            keys = with_earlier_losses(keys, self._announced.keys, names)
         kept = ComparedKept(kept, keys)
         unread = [position for position in positions if not kept.can_compare(position)]
         unexamined: Sequence[str] = ()

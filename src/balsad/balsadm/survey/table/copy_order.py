@@ -51,7 +51,9 @@ def is_declined(copy: DataCopy, current: CurrentData) -> bool:
     is_declined_individually = copy.mark in choices.marks | choices.earlier_marks
     if is_declined_individually and copy.kind is not CopyKind.MEMBER:  # a merged member must still be replaced
         return True
-    if choices.rebuilt_at is not None and copy.revision and copy.revision < choices.rebuilt_at:
+    # A rebuild that was cut off may have reached only a minority. The others then serve on, at the old revisions.
+    may_have_served_on = copy.kind is CopyKind.MEMBER and copy.is_running and current.needs_new_cluster
+    if choices.rebuilt_at is not None and 0 < copy.revision < choices.rebuilt_at and not may_have_served_on:
         # A plan says nothing about files, so `was_stated_by_rebuild` checks the content of recent ones.
         is_recent_file = copy.kind in (CopyKind.SNAPSHOT, CopyKind.DIRECTORY) and not is_leftover(copy, current.now)
         if choices.source_revision is None or not is_recent_file:

@@ -7,7 +7,7 @@ and refuses if that goes `beyond` the first: for example, if revisions 101 to 12
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Any, Final
 
@@ -157,6 +157,14 @@ class KeyLoss:
             "may_be_deleted": self.may_be_deleted,
             **({} if self.judgement is None else {"judgement": self.judgement.value}),
         }
+
+
+def with_earlier_losses(
+    losses: Sequence[KeyLoss], earlier: Sequence[KeyLoss], reread: Collection[str]
+) -> tuple[KeyLoss, ...]:
+    """Add the `earlier` comparisons of the members whose data is already aside. Each member is in at most one."""
+    aside = (replace(loss, members=tuple(name for name in loss.members if name not in reread)) for loss in earlier)
+    return (*losses, *(loss for loss in aside if loss.members))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -151,7 +151,8 @@ class NewCluster(Operation[ClusterPlan]):
     def way_forward(self) -> list[Advice]:
         if self.plan.later_hosts and RebuildStep.PLACE in self.journal.done:  # the new cluster may have writes
             return [*commands_to_add(self), RECOVER]
-        return [command_to_start_over(self)]
+        may_be_split = RebuildStep.PLACE in self.journal.begun and RebuildStep.PLACE not in self.journal.done
+        return [command_to_start_over(self), *([RECOVER] if may_be_split else [])]
 
     def steps(self) -> list[Step]:
         plan = self.plan
