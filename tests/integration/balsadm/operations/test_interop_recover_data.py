@@ -210,3 +210,22 @@ def test_a_restore_of_another_password_says_what_is_missing(
 
         assert (done.code, done.json["findings"][-1]["id"]) == (4, "restored-unverified")
         assert balsadm("recover", "resume", "--user=root:old").code == 0
+
+
+def test_a_thorough_rebuild_corrects_a_damaged_value_from_the_wal(tmp_path, monkeypatch):
+    with filled(tmp_path, monkeypatch, "3.6", size=3) as cluster:
+        cluster.put("/value", "the intact value", cluster[0])
+        cluster.put("/later", "shows that the db and the WAL have one history", cluster[0])
+        for host in cluster.hosts:
+            host.stop()
+        for host in cluster.hosts[1:]:
+            shutil.rmtree(host.data_dir / "member")
+        db = cluster[0].data_dir / "member/snap/db"
+        content = db.read_bytes()
+        assert b"the intact value" in content
+        db.write_bytes(content.replace(b"the intact value", b"the broken value"))
+
+        done = balsadm("recover", "data", "--from", "m1", "--yes", "-w", "json", FAST)
+
+        assert done.code == 0, done.error
+        assert "the intact value" in balsadm("get", "/value").out
