@@ -49,6 +49,8 @@ KINDS = {"object": dict, "array": list, "string": str, "integer": int, "number":
 def mismatches(value: Any, schema: dict[str, Any], place: str) -> list[str]:
     """Validate a value against the subset of JSON Schema that balsadm uses, and return the violations."""
     kind = schema["type"]
+    if isinstance(kind, list) and kind[-1] == "null":
+        return [] if value is None else mismatches(value, {**schema, "type": kind[0]}, place)
     if isinstance(kind, list):
         return [] if isinstance(value, str) or list(value) == ["base64"] else [f"{place}: {value!r} is no text"]
     if not isinstance(value, KINDS[kind]) or (kind != "boolean" and isinstance(value, bool)):
