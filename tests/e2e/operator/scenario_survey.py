@@ -15,6 +15,7 @@ import socket
 import sys
 import time
 import traceback
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from random import Random
@@ -565,6 +566,30 @@ def expired_during_a_rebuild(stage):
     host.issue_certificate(days=-1)
     stage.start(host)
     stage.recover(steps=["certs renew", "recover resume"])
+
+
+@scene(actions.RecordNewCluster, size=3)
+def rebuild_cut_off_before_the_cluster_file(stage):
+    def kill_after_start(kind, subject):
+        result = stage.operator.control_member(kind, subject)
+        if kind == "start":
+            raise Kill
+        return result
+
+    (survivor, *others), workstation = stage.hosts, stage.operator.workstation
+    old_id = int(stage.oracle.call(survivor.address, "kv/range", key=encode("first"))["header"]["cluster_id"])
+    path = Path(workstation.directory, "clusters.toml")
+    path.write_text(path.read_text().replace("[clusters.prod]\n", f'[clusters.prod]\nid = "{old_id:x}"\n'))
+    for host in others:
+        host.erase_data()
+    survivor.stop()
+    stage.operator.workstation = replace(workstation, timing=f"{workstation.timing},small_data_mib=0")
+    stage.run("recover quorum --yes", KILLED, kill_after_start)
+    wait_for_success(partial(stage.has, "first"), (RequestFailed,))
+    stage.run("recover abandon --yes")
+    stage.recover(steps=["", "recover member", "recover member"])
+    assert all(stage.has("first", host.address) for host in stage.hosts)
+    assert f"{old_id:x}" not in path.read_text()
 
 
 @scene(actions.RecoverQuorum)

@@ -13,6 +13,8 @@ def test_each_action_has_a_scene_that_runs_its_planner():
     defined = [kind for kind in vars(actions).values() if is_dataclass(kind) and kind.__module__ == actions.__name__]
     kinds = {kind for kind in defined if not kind.__subclasses__()}
 
+    kinds.remove(actions.RestartControlPlanes)  # it needs kubeadm hosts: see test_operator_control_planes.py
+
     assert kinds == {kind for _, action_types, *_ in SCENES.values() for kind in action_types}
 
 
