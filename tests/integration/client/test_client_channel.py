@@ -211,6 +211,7 @@ def test_what_a_learner_refuses_goes_to_a_voter(server: Server, run: Run) -> Non
             # Until the learner, whose connection may be the later one, had its turn.
             while not learner.calls:
                 await client.kv.put("k", timeout=TIMEOUT_S)
+        learner.calls.clear()  # It gets the request again for as long as the voter is not connected.
         async with Client([learner.address], loop=loop) as client:
             with pytest.raises(NotSupportedForLearnerError):
                 await client.kv.put("k", timeout=10.0)
@@ -218,7 +219,7 @@ def test_what_a_learner_refuses_goes_to_a_voter(server: Server, run: Run) -> Non
     run(main)
     learner.stop()
     assert server.calls
-    assert learner.calls == ["Put"] * 2
+    assert learner.calls == ["Put"]
 
 
 def test_a_late_answer(server: Server, run: Run) -> None:
