@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from itertools import permutations
+from itertools import permutations, product
 
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
@@ -39,13 +39,11 @@ def require_mutual_trust(
 
     names = [host.name for host in hosts]
     files = dict(zip(names, on_all(hosts, lambda host: read_peer_files(_next_start(host))), strict=True))
-    conflicts = [
-        ({owner, verifier}, leaf, bundle)
-        for owner, verifier in permutations(names, 2)
-        for leaf in files[owner]
-        for bundle in files[verifier]
-        if rejects(bundle, leaf)
-    ]
+    conflicts = []
+    for owner, verifier in permutations(names, 2):
+        for leaf, bundle in product(files[owner], files[verifier]):
+            if rejects(bundle, leaf):
+                conflicts.append(({owner, verifier}, leaf, bundle))
     # The member that differs from the rest is in the most conflicts.
     name = max(joining, key=lambda name: sum(name in pair for pair, _, _ in conflicts))
     for pair, leaf, bundle in conflicts:
