@@ -1,8 +1,9 @@
 """The recovery benchmark: balsadm beside the guide's procedure as a script. `python -m bench.recovery --help`.
 
-Both repair the same failure of three members of real etcd on systemd hosts, over real ssh. The clock stops when every
-affected member serves the last key; for a backup, when the command ends. The first write is timed too. Each result is
-printed as soon as it is known: as a line of JSON on standard output, and as text on standard error.
+Both repair the same failure of three members of real etcd on systemd hosts. They run on the first member's host,
+without any setup, and reach the others over real ssh. The clock stops when every affected member serves the last key;
+for a backup, when the command ends. The first write is timed too. Each result is printed as soon as it is known: as a
+line of JSON on standard output, and as text on standard error.
 It needs root, systemd and sshd. With --pods, the members are those of a StatefulSet instead (pods.py).
 """
 
@@ -60,11 +61,16 @@ _CONNECTED_S: Final = 6.0
 class Benchmark:
     """One run of the rows at one size. Each leaves a healthy cluster for the next. All methods raise LoadError."""
 
-    def __init__(self, site: Site, balsadm: Sequence[str], snapshot: Path, logged_bytes: int = 0) -> None:
-        """`logged_bytes` are written through the API before each lost majority, on top of the snapshot."""
-        self._logged_bytes = logged_bytes
+    def __init__(
+        self, site: Site, balsadm: Sequence[str], snapshot: Path, *, host: SystemdHost | None, logged_bytes: int
+    ) -> None:
+        """The commands run on `host`, or else on a machine without a member.
+
+        `logged_bytes` are written through the API before each lost majority, on top of the snapshot.
+        """
+        self._host, self._logged_bytes = host, logged_bytes
         self._site, self._balsadm, self._snapshot = site, balsadm, snapshot
-        self._work, self._target = site.directory / "operator", site.directory / "target"
+        self._work, self._target = site.files / "operator", site.files / "target"
         self._has_backup = self._reboots_survivor = False
         shutil.rmtree(self._target, ignore_errors=True)
         self._target.mkdir()
@@ -84,7 +90,9 @@ class Benchmark:
                 self._by_hand(hosts, "restore", str(self._snapshot))
                 put_keys(hosts[0].address, self._logged_bytes)
             # `recover --yes` does not accept that writes may be lost, so the bare command is confirmed at its prompt.
-            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed="prod\n")
+            # That asks for the cluster's name, if it has one.
+            typed = "prod\n" if self._host is None else "yes\n"
+            return self._by_hand(lost, procedure), self._with_balsadm(lost, "recover", *arguments, typed=typed)
         if row == "restore-file":
             return self._restore_by_hand, self._with_balsadm(hosts, "restore", str(self._snapshot), "--yes")
         if not self._has_backup:
@@ -97,11 +105,15 @@ class Benchmark:
 
     def _with_balsadm(self, lost: Sequence[SystemdHost], *arguments: str, typed: str = "") -> Cost:
         self._clean()
+        if self._host is None:
+            self._describe_cluster()
+        return self._time([*self._balsadm, *arguments], lost, typed)
+
+    def _describe_cluster(self) -> None:
+        """Write a cluster file, and let balsadm record the members, as any earlier command would have."""
         endpoints = json.dumps([f"http://{host.address}:2379" for host in self._site.hosts])
         (self._work / "clusters.toml").write_text(f'default = "prod"\n[clusters.prod]\nendpoints = {endpoints}\n')
-        # It records the members, as any earlier command would have.
         subprocess.run([*self._balsadm, "status"], env=self._environment(), capture_output=True)
-        return self._time([*self._balsadm, *arguments], lost, typed)
 
     def _clean(self) -> None:
         self._site.remove_leftovers()
@@ -110,9 +122,12 @@ class Benchmark:
 
     def _environment(self) -> dict[str, str]:
         kept = {name: value for name, value in os.environ.items() if name in ("PATH", "PYTHONPATH")}
+        if self._host is None:
+            kept["BALSAD_CONFIG"] = str(self._work / "clusters.toml")
+        else:
+            kept["HERE"] = self._host.address
         return kept | {
             "HOME": str(self._work),
-            "BALSAD_CONFIG": str(self._work / "clusters.toml"),
             "BALSAD_STATE_DIR": str(self._work / "state"),
             "ADDRESSES": " ".join(host.address for host in self._site.hosts),
             "INITIAL_CLUSTER": self._site.initial_cluster,
@@ -132,7 +147,11 @@ class Benchmark:
         has_service = (lambda: all(serves_at(host.address) for host in affected)) if lost else None
         log = self._site.directory.parent / "commands.log"
         writes = partial(accepts_write_at, self._site.hosts[0].address) if len(lost) > 1 else None
-        return measure_command(command, self._work, self._environment(), log, has_service, typed, accepts_write=writes)
+        environment = self._environment()
+        if self._host is not None:
+            variables = (f"{name}={value}" for name, value in environment.items())
+            command = self._host.command("env", f"--chdir={self._work}", *variables, *command)
+        return measure_command(command, self._work, environment, log, has_service, typed, accepts_write=writes)
 
 
 def _etcd(options: argparse.Namespace) -> str | None:
@@ -143,17 +162,21 @@ def _run_size(options: argparse.Namespace) -> None:
     """Inside the sandbox. Raises LoadError."""
     (gib,), directory, etcd = options.gib, Path(options.inside), Path(_etcd(options) or "").parent
     os.environ["PATH"] = f"{etcd}:{os.environ['PATH']}"
-    snapshot = directory / "snapshot.db"
     with open_site(directory, etcd, max(2 << 30, int(gib * 2**31))) as site:
         if options.copies:
             measure_copies(site, shlex.split(options.balsadm), gib)
             return
         logged_bytes = int(gib * 2**30) if options.long_wal else 0
+        snapshot, host = site.files / "snapshot.db", None if options.other_host else site.hosts[0]
         write_snapshot(snapshot, int(gib * 2**30) - logged_bytes)
+        build = options.build
+        if options.long_wal:
+            build += ", with as much WAL"
+        if options.other_host:
+            build += ", from another host"
         for _ in range(options.runs):
-            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot, logged_bytes)
+            benchmark = Benchmark(site, shlex.split(options.balsadm), snapshot, host=host, logged_bytes=logged_bytes)
             for row in (row for row in ROWS if row in (options.row or ROWS)):
-                build = f"{options.build}, with as much WAL" if options.long_wal else options.build
                 print_result(row, gib, build, etcd.name, *benchmark.measure(row))
 
 
@@ -173,6 +196,7 @@ def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser.add_argument(
         "--long-wal", action="store_true", help="a lost majority of etcd 3.5, whose WAL has all the data"
     )
+    parser.add_argument("--other-host", action="store_true", help="run on a machine without a member")
     parser.add_argument("--row", choices=ROWS, action="append", help="repeatable (default: all)")
     parser.add_argument("--runs", type=int, default=1, help="of each row on systemd hosts (default: 1)")
     parser.add_argument("--build", default=COMPILED, help=f"{COMPILED}, {UNCOMPILED}, or the label of --balsadm")
@@ -204,6 +228,7 @@ def _run(options: argparse.Namespace) -> int:
             flags = [f"--inside={site}", f"--gib={gib}", f"--build={options.build}", f"--balsadm={balsadm}"]
             flags += [*(f"--row={row}" for row in options.row or ()), *(["--pods"] if options.pods else [])]
             flags += ["--long-wal"] if options.long_wal else []
+            flags += ["--other-host"] if options.other_host else []
             flags += ["--copies"] if options.copies else [f"--runs={options.runs}"]
             with recovery_pods.node(Path(directory, "node")) if options.pods else nullcontext(sandbox.INTO) as enter:
                 code = subprocess.run([*enter, sys.executable, "-m", "bench.recovery", *flags], cwd=ROOT).returncode

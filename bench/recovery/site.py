@@ -1,7 +1,7 @@
 """The site of the recovery benchmark: three systemd hosts with etcd and sshd, and an operator's machine.
 
     10.0.0.31 m1 --+                  each host   etcd.service, with its data on the real disk
-    10.0.0.32 m2 --+-- 10.0.0.254     operator    balsadm, or the guide's procedure as a script
+    10.0.0.32 m2 --+-- 10.0.0.254     operator    works on m1, or on 10.0.0.254
     10.0.0.33 m3 --+
 
 It exists only inside a sandbox of the test kit.
@@ -71,6 +71,11 @@ class Site:
     @property
     def initial_cluster(self) -> str:
         return ",".join(f"{host.name}=http://{host.address}:2380" for host in self.hosts)
+
+    @property
+    def files(self) -> Path:
+        """A directory on the real disk that has the same path on all machines."""
+        return self.directory / "files"
 
     def erase(self, hosts: Sequence[SystemdHost]) -> None:
         """The members die, and their disks are replaced."""
@@ -152,14 +157,15 @@ def write_keys(path: Path, count: int, value_bytes_max: int) -> None:
 @contextmanager
 def open_site(directory: Path, etcd: Path, quota_bytes: int) -> Iterator[Site]:
     """`etcd` is the directory of a release. The members have no data yet."""
-    keys = directory / "keys"
+    keys, files = directory / "keys", directory / "files"
     keys.mkdir()
+    files.mkdir()
     for name in ("host", "user"):
         subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", keys / name], check=True)
     (keys / "known_hosts").write_text(f"10.0.0.* {(keys / 'host.pub').read_text()}")
     (keys / "ssh_config").write_text(_SSH.format(keys=keys))
     (keys / "sshd_config").write_text(_SSHD.format(keys=keys))
-    with systemd_hosts(directory, [str(keys), str(etcd)], kind=_Host) as hosts:
+    with systemd_hosts(directory, [*map(str, (keys, files, directory / "bin", etcd))], kind=_Host) as hosts:
         site = Site(hosts, directory)
         for host in hosts:
             client, peer = f"http://{host.address}:2379", f"http://{host.address}:2380"
