@@ -105,13 +105,14 @@ def node(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
 
 
 def _adapt_for_podman(pod: dict[str, Any], manifests: list[dict[str, Any]]) -> None:
-    """podman 4.3 crashes on volumes of secrets, and on a hostPath without a type. Use ConfigMaps instead."""
+    """podman 4.3 has no projected volumes, and crashes on a Secret or a hostPath without a type. Use a ConfigMap."""
     for manifest in manifests:
         if manifest["kind"] == "Secret":
             manifest.update(kind="ConfigMap", data=manifest.pop("stringData"))
     for volume in pod["spec"]["volumes"]:
-        if "secret" in volume:
-            volume["configMap"] = {"name": volume.pop("secret")["secretName"]}
+        if "projected" in volume:
+            (source,) = volume.pop("projected")["sources"]
+            volume["configMap"] = {"name": source["secret"]["name"]}
         if "hostPath" in volume:
             volume["hostPath"].setdefault("type", "")
 
