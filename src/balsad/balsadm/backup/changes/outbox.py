@@ -18,13 +18,13 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from balsad.balsadm.backup.catalog.segment_store import ChangeStore, ReplacedError
+from balsad.balsadm.backup.catalog.segment_store import ChangeStore, ReplacedError, SegmentDamagedError
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.backup.changes.merging import LEVELS, RUN, Merging
 from balsad.balsadm.backup.changes.options import Options
 from balsad.balsadm.backup.formats.anchor import Anchor, digest_revisions, make_anchor, overlap_start
 from balsad.balsadm.backup.formats.observations import Delay, Record, parse_record
-from balsad.balsadm.backup.formats.packing import AGE, ZSTD, Packer, best_compression, unpack
+from balsad.balsadm.backup.formats.packing import AGE, ZSTD, Packer, best_compression
 from balsad.balsadm.backup.formats.segment import HEAD, Segment, SegmentError, parse_name
 from balsad.balsadm.base.problem import Problem, os_errors_as, reason
 
@@ -62,6 +62,7 @@ class Outbox:
         """Take over the files of an earlier run. Returns the queued segments that continue `stored_revision`.
 
         Other queued segments are discarded: another writer has extended the timeline, perhaps after a restore.
+        Raises Problem if the files need a package that is not installed.
         """
         os.makedirs(self.directory, mode=0o700, exist_ok=True)
         levels = {f".{level}": level for level in range(LEVELS)}
@@ -87,9 +88,13 @@ class Outbox:
     def _is_intact(self, segment: Segment, path: Path) -> bool:
         """The files are not synced: a power failure can leave the newest ones empty."""
         try:
-            return self._store.unpacked(segment, path.read_bytes()).startswith(HEAD)
-        except Problem:
+            return self._read(segment, path).startswith(HEAD)
+        except SegmentDamagedError:
             return False
+
+    def _read(self, segment: Segment, path: Path) -> bytes:
+        """Decompress a file. An earlier run may have used another compression. Raises Problem and OSError."""
+        return self._store.unpacked(segment, path.read_bytes())
 
     @property
     def is_full(self) -> bool:
@@ -264,19 +269,19 @@ class Outbox:
         self._merge(run, level)
 
     def _merge(self, run: Sequence[Segment], level: int) -> None:
-        paths = [self._path(segment, f".{level}") for segment in run]
+        paths = [Path(self._path(segment, f".{level}")) for segment in run]
         try:
             # If the target never deletes, merged files beside the small ones would only take more space.
             if len(run) < 2 or not self._delete([]):
                 return
-            packed = pack_together(paths, self._compressor.steps[0])
+            packed = _pack_together(lambda: map(self._read, run, paths), self._compressor.steps[0])
             merged = Segment(run[0].first, run[-1].last, run[-1].time_ms, len(packed))
             self._put(merged, packed)
         except (Problem, ReplacedError, FileNotFoundError):
             return  # The small segments remain. The next segment reports a failing target.
         finally:
             for path in paths:
-                Path(path).unlink(missing_ok=True)
+                path.unlink(missing_ok=True)
         self._delete(run)
         self._write(merged, packed)
         self._add_stored(merged, level + 1, QUEUED)
@@ -302,14 +307,13 @@ def remove_unmerged(directory: str) -> None:
             path.unlink(missing_ok=True)
 
 
-def pack_together(paths: Iterable[str], step: str) -> bytes:
-    """Join compressed files, unpacking one at a time."""
+def _pack_together(read_all: Callable[[], Iterable[bytes]], step: str) -> bytes:
+    """Compress the contents of several files as one, with only one of them in memory at a time."""
     if step == ZSTD:
         import zstandard
 
-        frames = [Path(path).read_bytes() for path in paths]
-        size = sum(zstandard.frame_content_size(frame) for frame in frames)
+        size = sum(map(len, read_all()))  # Readers need it in the frame's header.
         stream = zstandard.ZstdCompressor(level=3, write_checksum=True).compressobj(size=size)
-        return b"".join([*(stream.compress(unpack(frame, [step], ())) for frame in frames), stream.flush()])
+        return b"".join([*map(stream.compress, read_all()), stream.flush()])
     gzip = zlib.compressobj(wbits=31)
-    return b"".join([*(gzip.compress(unpack(Path(path).read_bytes(), [step], ())) for path in paths), gzip.flush()])
+    return b"".join([*map(gzip.compress, read_all()), gzip.flush()])

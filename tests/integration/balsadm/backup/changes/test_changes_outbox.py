@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -83,6 +84,33 @@ def test_the_next_run_stores_what_was_queued(world: World) -> None:
     second.finish()
     assert world.stored == [(1, 5)] and world.store.read_mark(5) is not None
     assert world.store.read(world.store.segments()[0]) == DATA * 5
+
+
+def test_segments_of_a_run_without_zstandard_are_merged_by_one_with_it(world: World, monkeypatch) -> None:
+    with monkeypatch.context() as uninstalled:
+        uninstalled.setitem(sys.modules, "zstandard", None)
+        world.filled(2).send()
+
+    outbox = world.outbox()
+    outbox.open()
+    outbox.put(Segment(3, 3, 3000), DATA)
+    outbox.close()
+    outbox.send()
+    outbox.finish()
+
+    assert world.stored == [(1, 3)]
+    assert world.store.read(world.store.segments()[0]) == DATA * 3
+
+
+def test_queued_segments_are_kept_while_zstandard_is_missing(world: World, monkeypatch) -> None:
+    world.filled(2)
+
+    with monkeypatch.context() as uninstalled, pytest.raises(Problem) as raised:
+        uninstalled.setitem(sys.modules, "zstandard", None)
+        world.outbox().open()
+
+    assert raised.value.id == "missing-package"
+    assert [segment.first for segment in world.outbox().open()] == [1, 2]
 
 
 def test_queued_segments_that_do_not_continue_the_target_are_discarded(world: World) -> None:
