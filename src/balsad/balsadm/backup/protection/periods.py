@@ -35,7 +35,8 @@ def range_note(health: BackupHealth) -> Note | None:
     if health.lacks_key:
         return Note("changes.span-without-key", fields)
     if len(periods) > 1:
-        text_id = "changes.span-gaps-now" if reaches_present(health) else "changes.span-gaps"
+        is_current = reaches_present(health) and not health.lag_revisions
+        text_id = "changes.span-gaps-now" if is_current else "changes.span-gaps"
         return Note(text_id, {**fields, "count": len(periods) - 1})
     if not reaches_present(health):
         return Note("changes.span", fields)

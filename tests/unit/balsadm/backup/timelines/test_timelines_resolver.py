@@ -26,6 +26,7 @@ from balsad.balsadm.backup.formats.observations import AuthState, Delay, Observa
 from balsad.balsadm.backup.formats.segment import Moment, Segment
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity, Reason, Timeline
 from balsad.balsadm.backup.protection.health import assess
+from balsad.balsadm.backup.protection.periods import range_note
 from balsad.balsadm.backup.restore_points.outcomes import (
     Evidence,
     Refusal,
@@ -347,6 +348,13 @@ def test_the_lag_is_measured_against_the_cluster() -> None:
 
     assert (idle.lag_s, idle.findings) == (0, ())
     assert (behind.lag_revisions, behind.lag_s, behind.findings[0].id) == (5, 1000, "changes-behind")
+
+
+@pytest.mark.parametrize(("revision", "note"), [(40, "changes.span-gaps-now"), (45, "changes.span-gaps")])
+def test_times_with_a_gap_reach_the_present_only_if_every_change_is_stored(revision: int, note: str) -> None:
+    cluster = history(timeline(1, [backup(10, 0), backup(30, 25)], [SEGMENTS[0], SEGMENTS[2]]))
+
+    assert range_note(assess(cluster, revision, EPOCH_S + 65)).text_id == note
 
 
 def test_a_full_backup_is_due_when_the_segments_or_the_users_need_one() -> None:
