@@ -191,6 +191,11 @@ def _old_revisions_and_json(run: Run) -> str:
     return _value_table("CPU time", rows)
 
 
+def _catching_up(run: Run) -> str:
+    rows = [Comparison(line.label, run.results(line), "seconds") for line in published.CATCHING_UP]
+    return _value_table("Time until current, s", rows)
+
+
 def _stress(run: Run) -> str:
     return "\n\n".join(
         _value_table(
@@ -234,6 +239,7 @@ PARTS: Final = (
     Part("puts", [published.PUT], [_puts]),
     Part("throughput", [*published.ONE_MEMBER, *published.THREE_MEMBERS, published.FAILOVER], [_throughput, _latency]),
     Part("old revisions", [*published.OLD_REVISIONS, *published.JSON_TXNS], [_old_revisions_and_json]),
+    Part("catching up", published.CATCHING_UP, [_catching_up]),
     Part("stress", [published.STRESS], [_stress]),
     Part("restart", [published.RESTART], [_restart]),
     Part("maintenance", published.MAINTENANCE, [_maintenance]),
@@ -269,7 +275,9 @@ def render(rows: Iterable[Row]) -> Documents:
     for (line, figure), headline in published.HEADLINES.items():
         if run.sizes(line):
             result = Comparison(line.label, run.results(line), figure).result(COMPILED)
-            documents.set_headline(headline, result["ratio"], result["ratios"])
+            median, ratios = result["ratio"], result["ratios"]
+            cell = with_range(median, ratios, ("{:.2f}" if median < 2 else "{:.1f}").format, "x")
+            documents.set_headline("headlines", headline, [cell], median, ratios)
     return documents
 
 

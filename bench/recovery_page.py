@@ -11,18 +11,18 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from bench.harness.contenders import COMPILED
-from bench.reports.documents import Documents, Row, RunError, format_ratio, publish
+from bench.reports.documents import Documents, Row, RunError, format_ratio, publish, with_range
 from bench.reports.published import RECOVERY_HEADLINE_GIB, RECOVERY_HEADLINES
 
 LABELS: Final = {
     "restore-backup": "`restore` from a backup",
     "restore-file": "`restore` from a snapshot file",
     "member": "`recover member`",
-    "member-outage": "`recover` alone, after a lost member",
+    "member-outage": "`recover`, lost member",
     "quorum": "`recover quorum`",
-    "quorum-outage": "`recover` alone, after a lost majority",
-    "quorum-rebooted": "`recover quorum`, with a rebooted survivor",
-    "quorum-outage-rebooted": "`recover` alone, with a rebooted survivor",
+    "quorum-outage": "`recover`, lost majority",
+    "quorum-rebooted": "`recover quorum`, rebooted survivor",
+    "quorum-outage-rebooted": "`recover`, rebooted survivor",
     "backup": "`backup run`",
 }
 
@@ -31,6 +31,11 @@ def _ratios(runs: Sequence[Row], figure: str = "service_s") -> tuple[float, list
     """The median, and the ratio of each run."""
     ratios = [run["ours"][figure] / run["by_hand"][figure] for run in runs]
     return statistics.median(ratios), ratios
+
+
+def _seconds(runs: Sequence[Row], side: str, figure: str) -> str:
+    samples = [run[side][figure] for run in runs]
+    return with_range(statistics.median(samples), samples, "{:.1f}".format)
 
 
 def _cells(runs: Sequence[Row]) -> list[str]:
@@ -66,7 +71,8 @@ def render(results: Iterable[Row]) -> Documents:
         documents.set_row("recovery", [label, *_cells(runs)])
         for (row, figure), headline in RECOVERY_HEADLINES.items():
             if (row, gib, build) == (name, RECOVERY_HEADLINE_GIB, COMPILED):
-                documents.set_headline(headline, *_ratios(runs, figure))
+                cells = [_seconds(runs, side, figure) for side in ("ours", "by_hand")]
+                documents.set_headline("repairs", headline, cells, *_ratios(runs, figure))
     return documents
 
 

@@ -41,13 +41,13 @@ def with_range(median: float, samples: Sequence[float], text: Callable[[float], 
     return text(median) + unit + ("" if low == high else f" ({low}–{high})")
 
 
-def is_tie(ratios: Sequence[float]) -> bool:
-    """Whether the range includes 1, as it is printed."""
-    return round(min(ratios), 2) <= 1 <= round(max(ratios), 2)
+def is_tie(median: float, ratios: Sequence[float]) -> bool:
+    """Whether the median is within the noise, or the range includes 1, as they are printed."""
+    return _NOISE_MIN <= round(median, 2) <= _NOISE_MAX or round(min(ratios), 2) <= 1 <= round(max(ratios), 2)
 
 
 def format_ratio(median: float, ratios: Sequence[float]) -> str:
-    return with_range(median, ratios, "{:.2f}".format, "x") + (", tie" if is_tie(ratios) else "")
+    return with_range(median, ratios, "{:.2f}".format, "x") + (", tie" if is_tie(median, ratios) else "")
 
 
 class Documents:
@@ -80,13 +80,15 @@ class Documents:
         version = str(conditions["version"])
         self.set_row("sources", [table, runs, version, conditions["interpreter"]])
 
-    def set_headline(self, headline: Headline, median: float, ratios: Sequence[float]) -> None:
-        ratio = with_range(median, ratios, ("{:.2f}" if median < 2 else "{:.1f}").format, "x")
+    def set_headline(
+        self, table: str, headline: Headline, cells: Sequence[str], median: float, ratios: Sequence[float]
+    ) -> None:
+        """Set a row of both READMEs. The ratios determine its last cell, which names the winner."""
         winner = headline.winner_below_1 if median < 1 else headline.winner_above_1
-        if is_tie(ratios) or _NOISE_MIN <= round(median, 2) <= _NOISE_MAX:
+        if is_tie(median, ratios):
             winner = _TIE
         for path, label, name in zip(READMES, headline.label, winner, strict=True):
-            self.set_row("headlines", [label, ratio, name], path)
+            self.set_row(table, [label, *cells, name], path)
 
     def save(self) -> None:
         for path, text in self.texts.items():

@@ -68,12 +68,23 @@ OLD_REVISIONS: Final = tuple(
 JSON_TXNS: Final = tuple(
     Line(f"JSON txn of {puts}, µs", f"gateway: JSON txn of {puts}") for puts in ("1 put", "64 puts", "128 puts")
 )
+CATCHING_UP: Final = (
+    *(
+        Line(
+            f"2,000 watches of {kind} prefixes, up to {behind} revisions behind",
+            f"resumed-watches: 2,000 of {kind} prefixes, {behind} revisions behind",
+        )
+        for kind, behind in (("quiet", "200,000"), ("busy", "20,000"), ("busy", "200,000"))
+    ),
+    Line("a follower, 50,000 entries behind", "paced-work: a follower catches up with 50,000 entries"),
+    Line("a follower that needs a snapshot of 200 MiB", "paced-work: a follower gets a snapshot of 200 MiB"),
+)
 RESTART: Final = Line("Restart after kill -9", "restart: one member after kill -9")
 STRESS: Final = Line("Stress test", "stress: updates, lists, compactions and a defragmentation, one member")
 
 
 class Headline(NamedTuple):
-    """A row of the READMEs' table. Each text is in English and in Chinese."""
+    """A row of the READMEs' tables. Each text is in English and in Chinese."""
 
     label: tuple[str, str]
     winner_below_1: tuple[str, str]
@@ -83,7 +94,7 @@ class Headline(NamedTuple):
 _BALSAD: Final = ("balsad", "balsad")
 _ETCD: Final = ("etcd", "etcd")
 _BALSADM: Final = ("balsadm", "balsadm")
-_SCRIPT: Final = ("the script", "脚本")
+_BY_HAND: Final = ("by hand", "手工")
 HEADLINES: Final = {
     (KUBERNETES[0], "cpu_s"): Headline(
         ("CPU time under simulated Kubernetes 1.34", "模拟 Kubernetes 1.34 负载下的 CPU 时间"), _BALSAD, _ETCD
@@ -96,17 +107,14 @@ HEADLINES: Final = {
 """By cell and figure."""
 RECOVERY_HEADLINE_GIB: Final = 0.6
 RECOVERY_HEADLINES: Final = {
-    ("quorum-outage", "first_write_s"): Headline(
-        ("**Time to the first write after a lost majority**", "**失去多数派后到首次写入的用时**"), _BALSADM, _SCRIPT
-    ),
-    ("quorum-outage", "service_s"): Headline(
-        ("Time until all three members are back", "三个成员全部恢复的用时"), _BALSADM, _SCRIPT
-    ),
-    ("member-outage", "service_s"): Headline(
-        ("Time to repair a lost member", "修复丢失的成员的用时"), _BALSADM, _SCRIPT
-    ),
-    ("restore-file", "service_s"): Headline(("Time to restore a snapshot", "恢复快照的用时"), _BALSADM, _SCRIPT),
-    ("backup", "service_s"): Headline(("Time to back up and test", "备份并验证的用时"), _BALSADM, _SCRIPT),
+    key: Headline(label, _BALSADM, _BY_HAND)
+    for key, label in {
+        ("quorum-outage", "first_write_s"): ("**Lost majority: first write**", "**失去多数派：首次写入**"),
+        ("quorum-outage", "service_s"): ("Lost majority: all three members serve", "失去多数派：三个成员全部恢复"),
+        ("member-outage", "service_s"): ("Repair a lost member", "修复丢失的成员"),
+        ("restore-file", "service_s"): ("Restore a snapshot", "恢复快照"),
+        ("backup", "service_s"): ("Back up and test", "备份并验证"),
+    }.items()
 }
 """By row and figure."""
 
@@ -120,6 +128,7 @@ CELLS: Final = frozenset(
         SMALL_WRITES,
         OLD_REVISIONS,
         JSON_TXNS,
+        CATCHING_UP,
         (PUT, FAILOVER, RESTART, STRESS),
     )
     for line in lines

@@ -77,7 +77,10 @@ def test_the_program_prints_the_value() -> None:
 def test_the_headline_figures_are_those_of_the_performance_page() -> None:
     documents = Documents()
     english, chinese = (re.findall(r"\| ([\d.]+)x( \S+)? \|", documents.part("headlines", page)) for page in PAGES)
-    cpu, puts, memory, *repairs = (float(median) for median, _ in english)
+    cpu, puts, memory = (float(median) for median, _ in english)
+    repairs, translated = (
+        [line.split(" | ")[1:3] for line in documents.part("repairs", page).splitlines()[2:]] for page in PAGES
+    )
 
     def cells_of(part: str, label: str) -> dict[str, str]:
         """The first row with this label, by the headings of the columns; the first column with a heading counts."""
@@ -91,12 +94,12 @@ def test_the_headline_figures_are_those_of_the_performance_page() -> None:
     def first_row(part: str, label: str) -> dict[str, float]:
         return {heading: numbers(cell)[0] for heading, cell in cells_of(part, label).items()}
 
-    assert english == chinese
+    assert (english, repairs) == (chinese, translated)
     assert cpu == first_row("kubernetes", "CPU time")["Ratio"]
     assert puts == pytest.approx(first_row("puts", "puts per second")["Ratio, compiled"], abs=0.05)
     used = first_row("memory", "one member")
     assert memory == pytest.approx(used["Compiled"] / used["etcd"], rel=0.1)
     for headline, (name, figure) in zip(repairs, RECOVERY_HEADLINES, strict=True):
         cells = cells_of("recovery", f"{RECOVERY_HEADLINE_GIB:g} GiB: {LABELS[name]}")
-        ours, by_hand = numbers(cells[{"first_write_s": "First write, s", "service_s": "Until service, s"}[figure]])
-        assert headline == pytest.approx(ours / by_hand, rel=0.03)
+        seconds = numbers(cells[{"first_write_s": "First write, s", "service_s": "Until service, s"}[figure]])
+        assert [numbers(cell)[0] for cell in headline] == seconds

@@ -27,19 +27,29 @@ def test_every_row_shows_its_median_its_range_and_its_version() -> None:
     assert documents.part("recovery").count(line) == len(recovery.ROWS)
     assert documents.part("recovery").count("| 3 | 6.0 (8.0) |") == 4
     for path, tie in zip(READMES, ("tie", "持平"), strict=True):
-        assert documents.part("headlines", path).count(f"| 0.75x (0.50–1.50) | {tie} |") == 5
+        assert documents.part("repairs", path).count(f"| 66.0 (44.0–132.0) | 88.0 | {tie} |") == 4
+        assert documents.part("repairs", path).count(f"| 6.0 (4.0–12.0) | 8.0 | {tie} |") == 1
         assert documents.texts[path].count("\n") == Documents().texts[path].count("\n")
 
 
+@pytest.mark.parametrize(("seconds", "winner"), [(66, "balsadm"), (74, "tie"), (101, "tie"), (103, "by hand")])
+def test_a_difference_within_the_noise_is_a_tie(seconds: float, winner: str) -> None:
+    documents = recovery_page.render([result("backup", seconds=seconds)])
+
+    assert f"| {seconds}.0 | 88.0 | {winner} |" in documents.part("repairs", "README.md")
+    (row,) = (line for line in documents.part("recovery").splitlines() if "9.9" in line)
+    assert ("tie" in row) == (winner == "tie")
+
+
 def test_a_partial_run_replaces_only_its_rows() -> None:
-    results = [result("member"), result("restore-backup")]
+    results = [result("restore-backup"), result("quorum-outage-rebooted")]
 
     before, after = (
         "".join(files.texts.values()).splitlines() for files in (Documents(), recovery_page.render(results))
     )
 
     changed = [new.split(" | ")[0] for old, new in zip(before, after, strict=True) if old != new]
-    assert changed == ["| 0.6 GiB: `recover member`", "| 0.6 GiB: `restore` from a backup"]
+    assert changed == ["| 0.6 GiB: `recover`, rebooted survivor", "| 0.6 GiB: `restore` from a backup"]
 
 
 def test_a_row_from_several_commits_is_refused() -> None:
