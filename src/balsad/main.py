@@ -166,13 +166,8 @@ async def _ended(member: Member, peers: MemberPeers, servers: _Servers) -> Async
     """Stop the member normally when cancelled. After a failure write nothing more, as memory and disk may differ."""
     in_order = False
     whose = {"name": member.config.name, "data-dir": member.config.data_dir}
-    try:
-        yield
-    except asyncio.CancelledError:
-        in_order = True
-        log.info("closing etcd server", extra=whose)
-        raise
-    finally:
+
+    async def shut_down() -> None:
         await (servers.drain(DRAIN_S, member.hand_over) if in_order else servers.drain(0))
         await (member.stop() if in_order else member.abandon())
         peers.stop()
@@ -180,6 +175,20 @@ async def _ended(member: Member, peers: MemberPeers, servers: _Servers) -> Async
         await peers.links.wait_closed()
         if in_order:
             log.info("closed etcd server", extra=whose)
+
+    try:
+        yield
+    except asyncio.CancelledError:
+        in_order = True
+        log.info("closing etcd server", extra=whose)
+        raise
+    finally:
+        # A removed member is often stopped while it shuts down. That cancellation must not leave its files open.
+        shutdown = asyncio.ensure_future(shut_down())
+        while not shutdown.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait([shutdown])
+        shutdown.result()
 
 
 class _Outcome:

@@ -130,6 +130,20 @@ def test_cancellation_closes_everything(tmp_path: Path, ports: Ports) -> None:
     in_loop(scenario())
 
 
+def test_a_cancellation_during_the_shutdown_does_not_leave_files_open(tmp_path: Path, ports: Ports) -> None:
+    """A member that is removed shuts down by itself, and is then stopped by its operator."""
+
+    async def scenario() -> None:
+        async with served(config_on(tmp_path, ports), env_with(), ports.client) as running:
+            _, writer = await asyncio.open_connection("127.0.0.1", ports.client)
+            while running.cancel():
+                await asyncio.sleep(0)
+            writer.close()
+            assert not [path for path in open_files() if path.startswith(str(tmp_path))]
+
+    in_loop(scenario())
+
+
 @pytest.mark.parametrize("operation", ["pwrite", "pwritev"])
 def test_a_failure_is_reported_and_closes_everything(tmp_path: Path, ports: Ports, operation: str) -> None:
     """The log or the db cannot be written any more. What was written is there for the next one."""
