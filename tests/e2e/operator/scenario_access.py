@@ -46,7 +46,8 @@ def moved_away(host, *names):
 def changing_nothing(cluster):
     before = list(map(cluster.fingerprint, cluster.members))
     yield
-    assert list(map(cluster.fingerprint, cluster.members)) == before
+    changes = [old ^ cluster.fingerprint(host) for old, host in zip(before, cluster.members, strict=True)]
+    assert not any(changes), changes
 
 
 def answering(*, ssh=PASSWORD, sudo=PASSWORD):

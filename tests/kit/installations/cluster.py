@@ -22,6 +22,8 @@ from tests.kit.processes.failures import describe, json_output
 from tests.kit.waiting import wait_until
 
 WATCHED = ("/etc", "/opt/etcd*", "/srv", "/data", "/var/lib/etcd", "/usr/local/lib/etcd*", "/lib/systemd/system/etcd*")
+_PODMAN_LOCK = " /etc/cni/net.d/cni.lock"
+"""podman creates this empty file when it lists containers for the first time."""
 
 
 class InstalledCluster:
@@ -140,7 +142,8 @@ class InstalledCluster:
 
     def fingerprint(self, host):
         """What a refused command must leave as it is: the files and the member's process."""
-        return {*host.checksums(*WATCHED), f"pid {host.member_pid()}"}
+        files = {line for line in host.checksums(*WATCHED) if not line.endswith(_PODMAN_LOCK)}
+        return {*files, f"pid {host.member_pid()}"}
 
 
 def client_url(host):
