@@ -183,11 +183,12 @@ def test_the_only_member_with_the_last_writes_is_not_replaced(tmp_path, monkeypa
 def test_a_repair_resumes_after_a_restart(
     number: signal.Signals, alone: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """`alone`: where memory is short the kernel ends one process. The command that it ran ends when it says more."""
+    """`alone`: the kernel kills only the guard, for lack of memory."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster, guarded(cluster, member="always") as guards:
-        lose(cluster[1])
-        guards.wait(guards.in_exchange, "the middle of the repair")
-        guards.restart(0, number, alone=alone)
+        with cluster[1].delaying_start():
+            lose(cluster[1])
+            guards.wait(guards.in_exchange, "the middle of the repair")
+            guards.restart(0, number, alone=alone)
         guards.wait_for("member m2 done")
         cluster.wait()
         assert guards.did() == ["member m2 done"]

@@ -98,6 +98,18 @@ class Host(Voter):
     def start(self) -> None:
         subprocess.run(["sh", self.script, "start"], check=True, env=clean_environment())
 
+    @contextlib.contextmanager
+    def delaying_start(self) -> Iterator[None]:
+        """The start command waits for the end of the block, so a repair cannot finish within it."""
+        marker = self.folder / f"{self.name}.delayed"
+        marker.touch()
+        wait = f'while [ "$1" = start ] && [ -e {marker} ]; do sleep 0.1; done\n'
+        self.script.write_text(wait + self.script.read_text())
+        try:
+            yield
+        finally:
+            marker.unlink()
+
     def kill(self) -> None:
         """Send SIGKILL, as a power cut would, and wait for the process to exit."""
         with self.ended(), self._waiting_for_exit(), contextlib.suppress(OSError, ValueError):
