@@ -149,7 +149,11 @@ def test_a_restore_starts_above_the_rebuild_that_only_a_waiting_host_knows(has_p
             record.write_text(record.read_text().splitlines()[0])
 
         with another_machine(cluster, monkeypatch):
-            result = run("restore", str(snapshot), "--gone=m1", "--yes")["result"]
+            flag = "--gone=m1"
+            if not has_plan:  # no record says that m2 belongs to the cluster
+                assert finding(run("restore", str(snapshot), flag, "--yes", code=2), "no-members")
+                flag = f"--members=m2={cluster[1].peer_url}"
+            result = run("restore", str(snapshot), flag, "--yes")["result"]
 
         assert result["revision"] > 2_000_000_000
 
