@@ -20,7 +20,7 @@ from tests.kit.processes.servers import newest, start
 from tests.kit.tiers import sized
 from tests.kit.waiting import wait_until
 
-OBJECTS = sized(5000, full=200_000)
+OBJECTS = sized(30_000, full=200_000)
 PEAK_MEMORY = (
     "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True);"
     "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"

@@ -309,7 +309,7 @@ def test_a_member_of_an_idle_cluster_serves_although_its_snapshot_contains_its_p
     with operated(tmp_path, kind, monkeypatch, "--snapshot-count=100") as cluster:
         outgrow_the_log(cluster)
         lost = next(host for host in cluster.hosts if host is not cluster.leader())
-        for _ in range(5):
+        for _ in range(25):
             lost.kill()
             shutil.rmtree(lost.data_dir / "member")
             (tmp_path / f"{lost.name}.log").write_text("")
