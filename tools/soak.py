@@ -87,28 +87,28 @@ def _release_parts(*rows: tuple[str, str, int, tuple[str, ...]]) -> Iterator[Par
 
 PARTS: Final = (
     *_release_parts(
-        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 25, (
+        ("disasters", "bare `balsadm recover` in each disaster; the random operator's regression seeds", 9, (
             "tests/e2e/operator/test_operator_first_use.py",
             "tests/e2e/operator/test_operator_disasters.py",
             "tests/robustness/random_operator/test_operator_random.py",
         )),
-        ("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 20, (
+        ("installations", "every operation on every installation; needs Docker, Compose, sudo and make dist", 15, (
             "tests/e2e/operator/test_operator_installations.py",
             "tests/e2e/operator/test_operator_supervisors.py",
         )),
-        ("kubeadm", "rarer disasters on three control planes; needs the Kubernetes programs of .ci/run", 15, (
+        ("kubeadm", "rarer disasters on three control planes; needs the Kubernetes programs of .ci/run", 10, (
             "tests/e2e/operator/test_operator_control_planes.py",
         )),
-        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 30, (
+        ("pods", "repairs and refusals in StatefulSets; needs the Kubernetes node of .ci/run", 15, (
             "tests/e2e/operator/test_operator_pods.py",
         )),
-        ("power", "a power cut after each step of each operation, on one host and on all", 15, (
+        ("power", "a power cut after each step of each operation, on one host and on all", 10, (
             "tests/e2e/operator/test_operator_power.py",
             "tests/integration/balsadm/operations/test_interop_lost_work_files.py",
         )),
-        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 45, ("tests/e2e/operator",)),
-        ("balsadm", "repairs, backups and guards with real processes", 40, ("tests/integration/balsadm",)),
-        ("other", "the server, the clients, the packages and the simulator", 20, ("tests",)),
+        ("hosts", "membership, certificates, upgrades and protection on systemd hosts", 18, ("tests/e2e/operator",)),
+        ("balsadm", "repairs, backups and guards with real processes", 10, ("tests/integration/balsadm",)),
+        ("other", "the server, the clients, the packages and the simulator", 24, ("tests",)),
     ),
     Part("storage", "power loss in the database, the WAL and a whole member; files verified by bbolt's checker", 15, (
         "tests/robustness/property/test_property_bolt_power_cut.py",
