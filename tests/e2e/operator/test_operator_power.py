@@ -56,7 +56,6 @@ MOMENTS = {
 }
 
 
-@pytest.mark.soak
 def test_another_host_finishes_a_rebuild_that_was_killed_during_a_join(tmp_path):
     play(SCENARIOS, "rebuild@KILL@join-all:begun#2@m3", tmp_path)
 
