@@ -10,7 +10,7 @@ BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip install -q --disable-pip-version-check
 
 .DEFAULT_GOAL := help
-.PHONY: help run demo test quick screens lint lint-types lint-style etcds judges bench compiled soak dist dist-test proto reference docs clean
+.PHONY: help run demo test quick screens lint lint-types lint-style etcds bench compiled soak dist dist-test proto reference docs clean
 
 help:
 	@echo 'make run        Start a member on localhost:2379, with its data in ./default.etcd'
@@ -65,7 +65,7 @@ quick: $(VENV)/.ready
 screens: $(VENV)/.ready
 	$(BIN)/python -m pytest tests/unit/balsadm/screens --snapshot-update
 
-etcds judges: $(VENV)/.ready
+etcds: $(VENV)/.ready
 	$(BIN)/python -m tests.kit.judges $(ARGS)
 
 lint: lint-types lint-style

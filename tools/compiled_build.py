@@ -32,7 +32,6 @@ from compiled_c import ParallelCompiler, report
 from setuptools import Extension, build_meta  # before distutils, which setuptools provides
 from setuptools.command.build_ext import build_ext
 from setuptools.command.build_py import build_py
-from upgrade_stubs import write_stubs
 
 from distutils.command.build_scripts import build_scripts  # isort: skip
 
@@ -245,8 +244,6 @@ class BuildPy(build_py):
             # Otherwise a deleted module would be carried over from an earlier build.
             shutil.rmtree(Path(self.build_lib, "balsad"), ignore_errors=True)
         super().run()
-        if not self.editable_mode:
-            write_stubs(Path(self.build_lib, "balsad"))
         if not self.editable_mode and not self.distribution.ext_modules:
             write_build_note(self.build_lib, cannot_compile_reason())
 

@@ -2,11 +2,7 @@
 
 import sys
 
-from balsad import _moved
-
 __version__ = "0.8.0"
-
-_moved.install()
 
 if sys.stdin is None or sys.stdout is None or sys.stderr is None:
     from balsad.base.standard_streams import open_missing

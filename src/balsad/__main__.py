@@ -14,8 +14,13 @@ from typing import Final
 from balsad.base.go.signals import end_by_interrupt, take_signals_as_go, write_stacks_at_once
 from balsad.base.sandbox import with_sandbox_hint
 from balsad.base.typed_text import tidy_variables
-from balsad.server import config as configuration
-from balsad.server.config import ClusterFullError, Loaded, LogSettings, Note, ServerConfig, StartError, build_info
+from balsad.server.config import build_info
+from balsad.server.config.checks import check_start
+from balsad.server.config.default_host import default_host
+from balsad.server.config.load import Loaded, load
+from balsad.server.config.log_settings import LogSettings
+from balsad.server.config.notes import Note
+from balsad.server.config.server_config import ClusterFullError, ServerConfig, StartError
 from balsad.server.observe import logs
 
 _log: Final = logs.get_logger("balsad.main")
@@ -37,7 +42,7 @@ def main(argv: list[str] | None = None) -> int:
         from balsad.ctl import etcd_grpc_proxy
 
         etcd_grpc_proxy.main(arguments)
-    loaded = configuration.load(arguments[1:], os.environ, configuration.default_host)
+    loaded = load(arguments[1:], os.environ, default_host)
     if loaded.stdout or loaded.stderr:
         _print(loaded.stdout, loaded.stderr)
     logs.set_up()
@@ -81,7 +86,7 @@ def _start(arguments: list[str], loaded: Loaded, problem: str) -> int:
     _log_notes([build_info.form_note()])
     try:
         found = _inspect_data_dir(config.data_dir)
-        configuration.check_start(config)
+        check_start(config)
         # An existing data dir determines the mode; the flag applies only to an empty one.
         try:
             return _serve(config, is_proxy=found == "proxy" or (not found and config.proxy != "off"))

@@ -18,24 +18,21 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.errors import reason as reason_of
 from balsad.base.sandbox import with_sandbox_hint
-from balsad.server.api import open_recorder
+from balsad.server.api.audit.recorder import open_recorder
 from balsad.server.api.mount import mount
 from balsad.server.api.tracing import open_tracing
-from balsad.server.config import (
-    ServerConfig,
-    StartError,
-    Url,
-    check_bootstrap,
-    resolve_patiently,
-    start_fields,
-)
 from balsad.server.config.budgets import MEMORY_LIMIT_BYTES_MIN, budgets_of
+from balsad.server.config.checks import check_bootstrap
+from balsad.server.config.resolve import resolve_patiently
+from balsad.server.config.server_config import ServerConfig, StartError
+from balsad.server.config.start_fields import start_fields
+from balsad.server.config.urls import Url
 from balsad.server.core.bootstrap import ExistingCluster, is_founding, needs_existing
 from balsad.server.core.levels import find_level
 from balsad.server.core.log.busy_poll import BusyPoll
 from balsad.server.core.member import Member
 from balsad.server.core.scrape import copy_sweep_counts
-from balsad.server.discovery import discovers, find_initial_cluster
+from balsad.server.discovery.find import discovers, find_initial_cluster
 from balsad.server.env.cgroup import memory_limit
 from balsad.server.env.cycle_sweep import CycleSweep
 from balsad.server.env.descriptors import descriptor_limit, raise_descriptor_limit
@@ -44,39 +41,34 @@ from balsad.server.env.locked_memory import lock_memory
 from balsad.server.env.portable import usable_cpus
 from balsad.server.env.real import real_env
 from balsad.server.env.systemd import notify
-from balsad.server.lease import Lease
-from balsad.server.membership import IncompatibleVersionError, format_id
+from balsad.server.lease.lessor import Lease
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.versions import IncompatibleVersionError
 from balsad.server.mvcc.watcher_group import Watcher
-from balsad.server.observe import log_loop_exception
 from balsad.server.observe.limit_log import LimitLog
-from balsad.server.peer import (
-    PeerClient,
-    PeerListener,
-    PeerTls,
-    client_tls,
-    peer_server,
-)
+from balsad.server.observe.logs import log_loop_exception
 from balsad.server.peer.joining import check_not_bootstrapped, find_cluster
+from balsad.server.peer.listener import PeerListener
 from balsad.server.peer.member_adapter import MemberPeers
+from balsad.server.peer.peer_client import PeerClient
 from balsad.server.peer.running_members import warn_of_running
-from balsad.server.raft import Entry, RaftPanic
-from balsad.server.storage import StorageError
-from balsad.server.transport import (
-    DESCRIPTORS_RESERVED,
-    Limits,
-    RpcServer,
-    Shares,
-    share_descriptors,
-)
+from balsad.server.peer.server import peer_server
+from balsad.server.raft.errors import RaftPanic
+from balsad.server.raft.messages import Entry
+from balsad.server.storage.errors import StorageError
 from balsad.server.transport.budget import ClientBudget
+from balsad.server.transport.limits import DESCRIPTORS_RESERVED, Limits, Shares, share_descriptors
 from balsad.server.transport.ports import bind, listen
+from balsad.server.transport.rpc_server import RpcServer
 from balsad.server.transport.tls.expiry import export_expiry
+from balsad.server.transport.tls.listeners import client_tls
+from balsad.server.transport.tls.peer import PeerTls
 
 if TYPE_CHECKING:
     from balsad.server.api.audit.recorder import Recorder
     from balsad.server.api.tracing.calls import Tracing
-    from balsad.server.env import Env
-    from balsad.server.transport import ServerTls
+    from balsad.server.env.protocols import Env
+    from balsad.server.transport.tls.server import ServerTls
 
 log = logging.getLogger(__name__)
 
@@ -97,12 +89,11 @@ async def run(
     *,
     owns_process: bool = True,
     ready: Callable[[], None] | None = None,
-    words: object = None,
 ) -> None:
     """Run one member until cancelled; everything that it starts has ended when it returns.
 
     `owns_process`: whether it may tune Python's garbage collector, busy-poll and notify systemd. `ready` is called once
-    clients are served. `words` is accepted for compatibility and ignored.
+    clients are served.
 
     Raises: StartError, StorageError.
     """
@@ -506,8 +497,8 @@ def _limits(config: ServerConfig, shares: Shares) -> Limits:
 # The process.
 
 
-def serve(config: ServerConfig, words: object = None) -> int:
-    """Run a member until a signal or a failure ends it; returns the exit code. `words` is not used, as in `run`."""
+def serve(config: ServerConfig) -> int:
+    """Run a member until a signal or a failure ends it; returns the exit code."""
     raise_descriptor_limit()
     with asyncio.Runner(loop_factory=loop_factory()) as runner:
         return runner.run(_serve(config))
@@ -515,7 +506,7 @@ def serve(config: ServerConfig, words: object = None) -> int:
 
 def serve_proxy(config: ServerConfig) -> int:
     """Run the HTTP proxy until a signal ends it. Raises: StartError."""
-    from balsad.server.proxy import serve_v2
+    from balsad.server.proxy.v2_serve import serve_v2
 
     raise_descriptor_limit()
     signal.signal(signal.SIGTERM, signal.SIG_DFL)

@@ -14,8 +14,6 @@ from typing import Final
 
 import pytest
 
-from balsad._moved import current_path
-
 ROOT: Final = Path(__file__).resolve().parents[2]
 SOURCE: Final = ROOT / "src" / "balsad"
 LINES_MAX: Final = 600
@@ -111,15 +109,15 @@ def test_layout_raft_imports_nothing_but_wire() -> None:
     assert not violations, _names(violations)
 
 
-def test_layout_source_imports_no_old_path() -> None:
-    """import-linter does not know the old paths, so such an import would bypass the layers."""
-    violations = [
-        f"{path.relative_to(ROOT)}:{line}: {module}"
+def test_layout_only_public_packages_export_names_of_other_modules() -> None:
+    """mypy rejects the import of a name from a module that neither defines nor exports it."""
+    exporting = {
+        str(path.relative_to(SOURCE))
         for path in _written_files()
-        for line, module in _imports(path)
-        if current_path(module) != module
-    ]
-    assert not violations, _names(violations)
+        if re.search(r"^__all__\b|^from \S+ import (\w+) as \1$", path.read_text(), re.MULTILINE)
+    }
+    public = ("client/", "etcd3/", "testing/", "embed.py")
+    assert {path for path in exporting if not path.startswith(public)} == {"base/mypyc_compat.py"}
 
 
 def test_layout_state_machines_have_no_clock_randomness_socket_or_task() -> None:

@@ -13,7 +13,7 @@ import pytest
 from balsad.balsadm.backup.schedule.job import Job, JobKind
 from balsad.balsadm.backup.schedule.systemd import backup_units
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.server.config import load
+from balsad.server.config.load import load
 
 FOLDER = Path(__file__).resolve().parents[2] / "packaging" / "systemd"
 BIN = "/usr/local/bin"

@@ -14,8 +14,8 @@ from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.client.codec import M, Message
-from balsad.client.encoding import decode, encode
+from balsad.client.codec import Message
+from balsad.client.encoding import M, decode, encode
 from balsad.client.endpoints import Endpoint
 from balsad.client.grpc_status import (
     DEADLINE_EXCEEDED,
@@ -31,8 +31,7 @@ from balsad.client.header_blocks import Metadata
 from balsad.client.link import BACKOFF_MAX_S, Link
 from balsad.client.loops import sleep, wake
 from balsad.client.overdue import Overdue
-from balsad.client.rpc_stream import RpcStream as RpcStream
-from balsad.client.rpc_stream import at_deadline, error_of_status
+from balsad.client.rpc_stream import RpcStream, at_deadline, error_of_status
 
 if TYPE_CHECKING:
     from ssl import SSLContext

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 from balsad.client.errors import ClientClosedError, ClusterReplacedError
 from balsad.client.kv import Key, compare, delete_request, put_request, to_bytes
 from balsad.client.lock_queue import QueueEntry, is_queued, oldest
-from balsad.client.lock_queue import is_place as is_place
 from balsad.client.loops import sleep
 from balsad.client.messages import Compare, Event, KeyValue, RangeResponse, ResponseHeader
 from balsad.errors import CompactedError, NoLeaderError, UnknownError

@@ -75,8 +75,6 @@ _CONNECTION_CREDIT: Final = CONNECTION_WINDOW // 4
 STREAM_WINDOW: Final = 4 << 20
 _STREAM_ID_MAX: Final = 0x7FFFFF00
 
-ProtocolError = Http2Error
-"""The older name."""
 
 _MEASURING_PING: Final = bytes.fromhex("02041010090e0707")
 """grpc-go sends this ping on nearly every call to estimate the window that uploads need: see `ping_waits`.

@@ -304,13 +304,6 @@ def is_queued(client: Client, prefix: bytes, kv: KeyValue) -> bool:
     return client._queues_like_etcd or _is_own_key(prefix, kv)
 
 
-def is_place(*arguments: Any, **named: Any) -> bool:
-    """`is_queued` with the arguments of either release: `(prefix, kv)` or `(client, prefix, kv)`."""
-    if len(arguments) + len(named) == 2:
-        return _is_own_key(*arguments, **named)
-    return is_queued(*arguments, **named)
-
-
 def _is_own_key(prefix: bytes, kv: KeyValue) -> bool:
     return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
 

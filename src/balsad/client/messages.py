@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import ClassVar
 
-from balsad.client.codec import BOOL, BYTES, ENUM, INT64, STRING, UINT64, Message, add_field, field
+from balsad.client.codec import Message, add_field, field
+from balsad.client.encoding import BOOL, BYTES, ENUM, INT64, STRING, UINT64
 
 ALARM_NONE = 0
 ALARM_NOSPACE = 1

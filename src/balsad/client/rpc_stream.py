@@ -6,7 +6,8 @@ from collections import deque
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client import codec
-from balsad.client.codec import M, Message
+from balsad.client.codec import Message
+from balsad.client.encoding import M
 from balsad.client.grpc_status import CANCELED, DEADLINE_EXCEEDED, DEADLINE_TEXT, OK, Status
 
 if TYPE_CHECKING:

@@ -9,7 +9,6 @@ from collections.abc import Awaitable, Coroutine
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.client.errors import LeaseExpiredError
-from balsad.client.messages import RangeRequest, ResponseHeader, WatchCreateRequest
 from balsad.errors import LeaseNotFoundError, RequestError
 
 if TYPE_CHECKING:
@@ -146,31 +145,6 @@ def lease_of(session: Session) -> int:
     if not session.lease_id:
         raise RuntimeError("the session is not open: use it in a `with` block")
     return session.lease_id
-
-
-async def wait_deletes(client: Client, prefix: bytes, max_create_revision: int) -> ResponseHeader:
-    """Wait until all keys with this prefix that were created up to `max_create_revision` are deleted."""
-    while True:
-        newest = await client.kv.get(
-            prefix,
-            prefix=True,
-            limit=1,
-            sort_order=RangeRequest.DESCEND,
-            sort_target=RangeRequest.CREATE,
-            max_create_revision=max_create_revision,
-        )
-        if not newest.kvs:
-            return newest.header
-        watcher = client.watch.watch(
-            newest.kvs[0].key,
-            revision=newest.header.revision + 1,
-            filters=[WatchCreateRequest.NOPUT],
-            require_leader=False,
-        )
-        try:
-            await anext(watcher, None)
-        finally:
-            watcher.cancel()
 
 
 async def end_block(closing: Awaitable[None], error: object) -> None:

@@ -19,7 +19,8 @@ from balsad.ctl.command import Command
 from balsad.ctl.console import EXIT_ERROR, Console, Exit
 from balsad.ctl.etcd_command import GATEWAY, run
 from balsad.ctl.flags import FlagSet
-from balsad.server.observe import get_logger, logs
+from balsad.server.observe import logs
+from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
     from balsad.ctl.tcp_proxy import Remote
@@ -68,7 +69,7 @@ def _fail(console: Console, text: str, *, end: str = "\n") -> NoReturn:
 
 async def _serve(console: Console, remotes: list[Remote], host: str, port: str, retry_s: float) -> None:
     from balsad.ctl.tcp_proxy import CHUNK_BYTES, Remotes, TcpProxy
-    from balsad.server.config import listen_port
+    from balsad.server.config.urls import listen_port
     from balsad.server.env.systemd import notify
 
     proxy = TcpProxy(Remotes(remotes, random.Random()), retry_s=retry_s)

@@ -18,13 +18,14 @@ from balsad.ctl.etcd_command import GRPC_PROXY, run
 from balsad.ctl.etcd_gateway import discovered_endpoints
 from balsad.ctl.flags import FlagSet
 from balsad.server.env.event_loop import loop_factory
-from balsad.server.observe import get_logger, logs
+from balsad.server.observe import logs
+from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from balsad.server.proxy import Settings
-    from balsad.server.transport import ServerTls
+    from balsad.server.proxy.settings import Settings
+    from balsad.server.transport.tls.server import ServerTls
 
 _log = get_logger("balsad.main")
 
@@ -40,10 +41,10 @@ def _start(command: Command, console: Console) -> None:
     if problem:
         _fail(console, problem)
     logs.set_up(level="debug" if flags.on("debug") else "info")
-    from balsad.server.config import StartError
+    from balsad.server.config.server_config import StartError
     from balsad.server.env.descriptors import raise_descriptor_limit
     from balsad.server.env.heap import keep_freed_memory
-    from balsad.server.proxy import serve
+    from balsad.server.proxy.serve import serve
 
     # Each client takes a file descriptor, and there may be thousands.
     raise_descriptor_limit()
@@ -89,7 +90,8 @@ def _problem(flags: FlagSet) -> str:
         return f"invalid advertise-client-url {quote_go('')}"
     if flags.on("auto-tls") and not flags.number("self-signed-cert-validity"):
         return "selfSignedCertValidity is invalid,it should be greater than 0"
-    from balsad.server.config import ConfigError, check_tls_versions
+    from balsad.server.config.checks import check_tls_versions
+    from balsad.server.config.server_config import ConfigError
 
     low, high = flags.text("tls-min-version"), flags.text("tls-max-version")
     for name, version in (("tls-min-version", low), ("tls-max-version", high)):
@@ -111,7 +113,7 @@ def _fail(console: Console, text: str) -> NoReturn:
 
 def _settings(flags: FlagSet, console: Console) -> Settings:
     """Raises: StartError."""
-    from balsad.server.proxy import Settings
+    from balsad.server.proxy.settings import Settings
 
     client_tls, scrape_tls = _client_tls(flags)
     tls = _server_tls(flags)
@@ -166,7 +168,7 @@ def _context(ca: str, cert: str, key: str, skips: bool = False, *, is_nameless: 
     """Raises: StartError."""
     from balsad.base.tls.files import file_error
     from balsad.client.tls import client_context
-    from balsad.server.config import StartError
+    from balsad.server.config.server_config import StartError
 
     try:
         context = client_context(cacert=ca, cert=cert, key=key, insecure_skip_verify=skips)
@@ -182,7 +184,7 @@ def _check_nameless(cert: str) -> None:
     from balsad.base.tls.certificate import Certificate
     from balsad.base.tls.files import certificates_of
     from balsad.base.tls.names import common_name
-    from balsad.server.config import StartError
+    from balsad.server.config.server_config import StartError
 
     name = common_name(Certificate(certificates_of(cert)[0]).names)
     if name:
@@ -191,8 +193,10 @@ def _check_nameless(cert: str) -> None:
 
 def _server_tls(flags: FlagSet) -> ServerTls | None:
     """The TLS context towards clients. Raises: StartError."""
-    from balsad.server.config import StartError, check_cipher_suites
-    from balsad.server.transport import RevocationList, ServerTls, why_unusable
+    from balsad.server.config.checks import check_cipher_suites
+    from balsad.server.config.server_config import StartError
+    from balsad.server.transport.tls.revocation import RevocationList
+    from balsad.server.transport.tls.server import ServerTls, why_unusable
     from balsad.server.transport.tls.suites import VERSIONS
 
     ca, cert, key = flags.text("trusted-ca-file"), flags.text("cert-file"), flags.text("key-file")
@@ -200,7 +204,7 @@ def _server_tls(flags: FlagSet) -> ServerTls | None:
         if not flags.on("auto-tls"):
             return None
         from balsad.server.env.real import real_env
-        from balsad.server.peer import self_signed
+        from balsad.server.transport.tls.self_signed import self_signed
 
         env = real_env()
         host = flags.text("listen-addr").rpartition(":")[0].strip("[]")

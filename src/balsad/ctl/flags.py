@@ -38,7 +38,6 @@ class Flag:
         "_default",
         "changed",
         "extra",
-        "former_name",
         "kind",
         "name",
         "required",
@@ -58,8 +57,6 @@ class Flag:
         self.changed = False
         self.required = False
         self.extra = extra
-        self.former_name = ""
-        """An alias, which is accepted but not listed."""
         self._default = default
 
     @property
@@ -224,7 +221,7 @@ class FlagSet:
         if name[0] in "-=":
             raise FlagError(f"bad flag syntax: {arg}")
         name, equals, value = name.partition("=")
-        flag = self.flags.get(name) or next((flag for flag in self.flags.values() if flag.former_name == name), None)
+        flag = self.flags.get(name)
         if flag is None:
             raise FlagError(f"unknown flag: --{name}")
         if not equals:

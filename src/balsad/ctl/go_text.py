@@ -7,9 +7,6 @@ not valid UTF-8 as lone surrogates, as Python's "surrogateescape" does.
 from __future__ import annotations
 
 from balsad.base.go.quote import quote_go
-from balsad.base.go.sizes import human_bytes
-
-humanize_bytes = human_bytes
 
 
 def text_of(data: bytes) -> str:

@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.base.go.errors import reason as reason_of
-from balsad.server.observe import get_logger
+from balsad.server.observe.logs import get_logger
 
 _log = get_logger(__name__)
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.client.codec import M, Message
+from balsad.client.codec import Message
+from balsad.client.encoding import M
 from balsad.client.errors import RpcError
 from balsad.client.messages import *  # noqa: F403
 from balsad.client.messages import (

@@ -14,15 +14,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.server.api import register_services
-from balsad.server.config import StartError
+from balsad.server.api.v3 import register_services
 from balsad.server.config.budgets import budgets_of
+from balsad.server.config.server_config import StartError
 from balsad.server.core.bootstrap import needs_existing
 from balsad.server.core.member import Member
-from balsad.server.env import Env
+from balsad.server.env.protocols import Env
 from balsad.server.peer.member_adapter import MemberPeers
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import WalOptions
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.options import WalOptions
 from balsad.sim.disk import SimDisk, Volume
 from balsad.sim.loop import Dead, Process
 from balsad.sim.network import SimLinks
@@ -31,7 +31,7 @@ from balsad.sim.rpc import Endpoint
 from balsad.sim.sync_waiter import SimWaiter
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.sim.client import Connection
     from balsad.sim.world import World
 

@@ -14,15 +14,16 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.peer.refusals import Refusals
-from balsad.server.raft import MessageType, codec
+from balsad.server.raft import codec
+from balsad.server.raft.messages import MessageType
 from balsad.server.storage.wal.segments import write_all
 
 if TYPE_CHECKING:
     import random
 
     from balsad.server.core.member import Member
-    from balsad.server.raft import Message
-    from balsad.server.storage import BackendSnapshot
+    from balsad.server.raft.messages import Message
+    from balsad.server.storage.bolt.snapshot import BackendSnapshot
     from balsad.sim.loop import Process
     from balsad.sim.machine import Machine
     from balsad.sim.world import World

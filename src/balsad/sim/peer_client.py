@@ -21,8 +21,8 @@ from balsad.errors import (
     RequestTimedOutError,
 )
 from balsad.server.core.maintenance.corruption import HashKv
-from balsad.server.lease import LeaseExpiredError, NotPrimaryError
-from balsad.server.membership import Member as ClusterMember
+from balsad.server.lease.lessor import LeaseExpiredError, NotPrimaryError
+from balsad.server.membership.member import Member as ClusterMember
 from balsad.server.peer.backend import LeaseTimes
 from balsad.server.peer.peer_client import REQUEST_S_MAX, PeerClient, PeerRequestError, Versions
 

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.server.raft import ConfChange, ConfChangeType
 from balsad.server.raft.kinds import MSG_READ_INDEX
 from balsad.server.raft.log import RaftLog
+from balsad.server.raft.messages import ConfChange, ConfChangeType
 from balsad.server.raft.quorum import joint_committed
 from balsad.server.raft.read_only import PendingRead, ReadOnly
 from balsad.sim.plan import Plan
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from balsad.server.core.log.propose import Pending
     from balsad.server.core.member import Member
     from balsad.server.mvcc.watcher_group import Watcher
-    from balsad.server.raft import ConfChangeV2, ConfState, Entry, Message
+    from balsad.server.raft.messages import ConfChangeV2, ConfState, Entry, Message
     from balsad.server.raft.tracker import Configuration
     from balsad.sim.machine import Machine
     from balsad.sim.world import Plant, World

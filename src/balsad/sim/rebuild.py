@@ -18,11 +18,11 @@ from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.history.verifier import trim
 from balsad.balsadm.operations.member_data.archives import restore_options, skipped_index
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import apply_whole_log, choose_survivor
-from balsad.balsadm.survey.member_files.positions import read_log_end
+from balsad.balsadm.survey.member_files.local_positions import read_log_end
 from balsad.server.offline.new_member import found_cluster, rewrite_db, write_log
 from balsad.server.offline.scan_disk import ScratchDisk
 from balsad.server.offline.unpublished_dir import UnpublishedDir
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 from balsad.server.storage.wal.segments import SEGMENT_BYTES
 from balsad.sim.disk import SimDisk
 from balsad.sim.loop import Process

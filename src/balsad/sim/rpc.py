@@ -20,7 +20,10 @@ from balsad.errors import (
     UnhealthyError,
 )
 from balsad.server.config.budgets import CLIENT_BYTES
-from balsad.server.transport import Call, Headers, Limits, Method, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.methods import Headers, Method
+from balsad.server.transport.rpc_server import RpcServer
 
 if TYPE_CHECKING:
     from collections.abc import Callable

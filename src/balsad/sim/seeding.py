@@ -5,9 +5,10 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
-from balsad.server.membership import Version
+from balsad.server.membership.versions import Version
 from balsad.server.offline.seed import seed_empty
-from balsad.server.storage import DataDir, StorageError
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 from balsad.sim.disk import SimDisk
 from balsad.sim.loop import Dead
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 from balsad.sim.loop import Dead
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from balsad.server.core.member import Member
-    from balsad.server.raft import ConfState
+    from balsad.server.raft.messages import ConfState
     from balsad.sim.machine import Machine
     from balsad.sim.world import World
 

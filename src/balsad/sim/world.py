@@ -14,7 +14,8 @@ import traceback
 from collections.abc import Callable, Coroutine, Iterable
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.server.config import ServerConfig, parse_url
+from balsad.server.config.server_config import ServerConfig
+from balsad.server.config.urls import parse_url
 from balsad.server.core.bootstrap import ExistingCluster
 from balsad.server.proto import rpc_pb2
 from balsad.sim.auth_workloads import ROOT, GuestWorkload, PermissionWorkload

@@ -19,9 +19,8 @@ directory, is not synced to the disk, and is removed at the end. docs/guides/pyt
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING
-
-from balsad.base.lazy import importer
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from balsad.testing.cluster import Cluster
@@ -30,14 +29,15 @@ if TYPE_CHECKING:
 
 __all__ = ["Cluster", "Member", "open_client"]
 
-__getattr__ = importer(
-    __name__,
-    {
-        "balsad.testing.cluster": ("Cluster",),
-        "balsad.testing.in_process": ("open_client",),
-        "balsad.testing.member": ("Member",),
-    },
-)
+_MODULES = {"Cluster": "cluster", "Member": "member", "open_client": "in_process"}
+
+
+def __getattr__(name: str) -> Any:
+    """Import the server on first use, because pytest loads this package's plugin in every run."""
+    if name not in _MODULES:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
+
 
 # Keep the members' log lines out of test output unless logging is configured.
 logging.getLogger("balsad").addHandler(logging.NullHandler())

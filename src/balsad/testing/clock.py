@@ -6,7 +6,7 @@ import time
 
 
 class MovableClock:
-    """A `balsad.server.env.Clock`. `advance` may be called from any thread."""
+    """A `balsad.server.env.protocols.Clock`. `advance` may be called from any thread."""
 
     def __init__(self) -> None:
         self._ahead_s = 0.0

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, Self
 
 from balsad.errors import RequestError
-from balsad.server.config import StartError
-from balsad.server.storage import StorageError
+from balsad.server.config.server_config import StartError
+from balsad.server.storage.errors import StorageError
 from balsad.testing.emptying import empty
 from balsad.testing.member import Member, leads
 

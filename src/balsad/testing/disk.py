@@ -14,7 +14,7 @@ _LOG_ENDINGS = (".wal", ".tmp")  # a WAL segment is a .tmp file until it is used
 
 
 class FaultyDisk(RealDisk):
-    """A `balsad.server.env.Disk`. Its attributes may be set from any thread.
+    """A `balsad.server.env.protocols.Disk`. Its attributes may be set from any thread.
 
     is_full: every write fails.
     has_refused: whether a write has failed for that.

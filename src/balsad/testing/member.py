@@ -18,10 +18,11 @@ from balsad.client.loops import SmallLoop, sleep
 from balsad.client.tls import client_context
 from balsad.errors import RequestError
 from balsad.main import run
-from balsad.server import config as configuration
-from balsad.server.config import ServerConfig
+from balsad.server.config.default_host import default_host
+from balsad.server.config.load import load
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.env.real import real_env
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 from balsad.testing.certificates import HOST_NAME_IN_CONTAINERS, write_certificates
 from balsad.testing.clock import MovableClock
 from balsad.testing.disk import FaultyDisk
@@ -238,8 +239,6 @@ class Member:
         self._disk.is_full = False
         self._disk.delay_s = 0.0
 
-    mend_disk = fix_disk
-
     def close(self) -> None:
         """Stop, and remove the data if it is in a temporary directory."""
         self.stop()
@@ -278,7 +277,7 @@ class Member:
             "--unsafe-no-fsync",
             *self.flags,
         ]
-        loaded = configuration.load(flags, {}, configuration.default_host)
+        loaded = load(flags, {}, default_host)
         if loaded.config is None or loaded.problem:
             raise ValueError(
                 loaded.problem or loaded.stderr.strip() or f"cannot start a member with these flags: {self.flags}"

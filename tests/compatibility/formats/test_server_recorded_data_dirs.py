@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.proto import rpc_pb2
 from tests.compatibility.data_dirs import Recorded, recorded, unpack
 from tests.kit.clusters import server_kit

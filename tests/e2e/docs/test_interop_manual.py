@@ -13,31 +13,18 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.commands import make_root
 from balsad.base.ports import HeldPort
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.demo import BIN, running_demo
 from tests.kit.hosts.recover_hosts import operated
+from tests.kit.manual import DOCS, ROOT, commands, shell_blocks
 from tests.kit.samples import KUBERNETES_OBJECTS
 
-ROOT = Path(__file__).resolve().parents[3]
-DOCS = ROOT / "docs"
 OBJECTS = KUBERNETES_OBJECTS
 KUBERNETES = {item["kind"]: b64decode(item["value"]) for item in json.loads(OBJECTS.read_text())}
 NEED_HOSTS = re.compile(r"balsadm (protect|recover|restore latest$|backup follow|backup schedule (?!.*--print))")
 """Commands that stop members, install services or run forever."""
-
-
-def shell_blocks(page):
-    return re.findall(r"```(?:console|sh)\n(.*?)```", (DOCS / page).read_text(), re.DOTALL)
-
-
-def commands(page):
-    """The balsadm commands of a page, without prompts and comments."""
-    lines = "".join(shell_blocks(page)).replace("\\\n", "").splitlines()
-    matches = (re.match(r"(?:\$ )?(balsadm .*?)(?: +[#|>].*)?$", line) for line in lines)
-    return [match[1] for match in matches if match]
 
 
 def run_with_servers(script, directory):
@@ -60,15 +47,6 @@ def run_on_free_ports(script, documented_ports, directory):
         return run_with_servers(script, directory)
 
 
-def test_every_command_has_existing_flags():
-    lines = [line for page in DOCS.rglob("*.md") for line in commands(page)]
-    assert len(lines) > 100
-    for line in lines:
-        command, arguments = make_root().find(shlex.split(line)[1:])
-        command.merged_flags.parse(arguments)
-        assert command.run, line
-
-
 def test_translations_show_the_same_commands():
     for chinese in DOCS.rglob("*.zh.md"):
         assert commands(chinese) == commands(str(chinese).replace(".zh.md", ".md")), chinese.name
@@ -81,7 +59,7 @@ def test_the_site_builds_without_broken_links(tmp_path):
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     api = (tmp_path / "reference/python-api/index.html").read_text()
-    for name in ("client.Client.put", "client.watch.Watcher.cancel", "testing.Member", "server.embed.open_member"):
+    for name in ("client.Client.put", "client.watch.Watcher.cancel", "testing.Member", "embed.open_member"):
         assert f'id="balsad.{name}"' in api
 
 

@@ -150,7 +150,7 @@ def misfits(cluster: Cluster) -> list[str]:
 
 
 def all_lost(cluster: Cluster) -> list[str]:
-    cluster.balsadm("backup", "run", "--no-proof")
+    cluster.balsadm("backup", "run", "--no-restore-test")
     for host in cluster.hosts:
         cluster.lose(host)
     return ["restore", "latest"]

@@ -441,7 +441,7 @@ def create(cluster: TlsCluster) -> None:
         host.run("chmod o+x /root")  # the interpreter of this test's balsad may be below it
     cluster.hosts, cluster.spares = cluster.spares[:2], cluster.spares[2:]
     hosts = ",".join(f"{cluster.name(host)}=root@{host.address}" for host in cluster.hosts)
-    command = ("cluster", "create", "prod", "--hosts", hosts, "--from", str(release(cluster)))
+    command = ("cluster", "create", "prod", "--hosts", hosts, "--release", str(release(cluster)))
     cluster.hosts[0].write("/etc/default/etcd", "# from a package\n")
     assert "file-replaced" in finding_ids(cluster.balsadm(*command, "--dry-run"))
     pki = Path(cluster.kill_at_each_step(*command)["result"]["pki"])

@@ -139,7 +139,7 @@ def snapshot(cluster, trial):
 def restore(cluster, trial):
     settle(cluster)
     first = cluster.hosts[0]
-    first.run(cluster.shell_line("balsadm backup run --target /srv/backups --no-proof < /dev/null"))
+    first.run(cluster.shell_line("balsadm backup run --target /srv/backups --no-restore-test < /dev/null"))
     first.flush()
     own = trial(cluster)
     own.discarded_cluster_id = read_cluster_id(cluster)
@@ -221,7 +221,7 @@ def create(cluster, trial):
     hosts = ",".join(f"{cluster.name(host)}={host.address}" for host in cluster.hosts)
     own = Creation(cluster, **trial.keywords)
     own.has_load = False  # it has no certificate yet
-    own.run(f"balsadm cluster create prod --hosts {hosts} --from {release_dir('3.5')}")
+    own.run(f"balsadm cluster create prod --hosts {hosts} --release {release_dir('3.5')}")
 
 
 create_one = create

@@ -33,7 +33,8 @@ from tests.kit.waiting import TIMEOUT_S, wait_until
 OLD, HELD, NEW = ["3.5"] * 3, ["3.5", "3.6", "3.6"], ["3.6"] * 3
 _PLANT_ZOMBIE = f"""
 from balsad.server.env.real import real_env
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 backend = Backend.open(real_env().disk, "{DATA_DIR}/member/snap/db")
 backend.put(schema.MEMBERS, b"dead", b'{{"id":57005,"peerURLs":["https://127.0.0.1:1"],"name":"zombie"}}')
 index, term = schema.read_consistent_index(backend)

@@ -126,7 +126,7 @@ def test_compiled_install_from_a_checkout_with_all_extras(checkout: Path, tmp_pa
     venv = Venv(tmp_path / "venv")
     (tmp_path / "key").write_text("a secret of some length, as HS256 has\n" * 2)
 
-    output = venv.pip("install", "-v", f"{checkout}[jwt,auto-tls]")
+    output = venv.pip("install", "-v", f"{checkout}[jwt]")
 
     assert "balsad: compiling " in output
     assert '"compiled":true' in venv.form()

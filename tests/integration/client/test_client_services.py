@@ -12,7 +12,6 @@ import balsad.client
 from balsad.client import CallTimeoutError, compare, delete_request, get_request, put_request, results
 from balsad.client.kv import operation
 from balsad.client.messages import TxnRequest
-from balsad.client.session import wait_deletes
 from balsad.client.sync import Client
 from balsad.errors import EmptyKeyError
 from balsad.testing import Member
@@ -165,15 +164,3 @@ def test_wait_lost_returns_when_a_leader_cannot_renew_its_session():
 
     with Member() as member:
         assert asyncio.run(scenario(member)) is False
-
-
-def test_wait_deletes_returns_once_the_older_keys_are_gone(member):
-    async def scenario():
-        async with balsad.client.Client([member.url], timeout=60) as client:
-            revision = (await client.kv.put("queue/1", "")).header.revision
-            await client.put("queue/2", "")
-            waiting = asyncio.create_task(wait_deletes(client, b"queue/", revision))
-            deleted = await client.kv.delete("queue/1")
-            assert (await waiting).revision == deleted.header.revision
-
-    asyncio.run(scenario())

@@ -6,7 +6,7 @@ import subprocess
 import sys
 from typing import Any
 
-from balsad.server.transport import HttpRequest
+from balsad.server.transport.http import HttpRequest
 from tests.kit.processes.running_server import Running
 
 

@@ -7,7 +7,8 @@ import sys
 from pathlib import Path
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.balsadm.snapshot_files import make_db, make_snapshot
 
 ETCDUTL = "import sys; sys.argv[0] = 'etcdutl'; from balsad.ctl.etcdutl import main; main()"

@@ -20,7 +20,7 @@ from balsad.client.sync import Client
 from balsad.client.tls import client_context
 from balsad.errors import RequestError
 from balsad.server.proto import rpc_pb2
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 from balsad.testing import Cluster, Member, open_client
 from tests.e2e.dist import containers
 from tests.kit.real import etcd_351
@@ -131,7 +131,7 @@ def test_a_full_disk_stops_a_member_which_restarts_when_space_is_freed() -> None
         with pytest.raises(StorageError, match="no space left"):
             etcd.start()
         assert not etcd.is_running
-        etcd.mend_disk()
+        etcd.fix_disk()
         etcd.start()
 
         assert etcd.get("a") == b"1"
@@ -142,7 +142,7 @@ def test_a_slow_disk_keeps_a_write_waiting() -> None:
         etcd.slow_disk(0.3)
         with pytest.raises(RequestError):
             etcd.call(lambda client: client.kv.put("a", "1", timeout=0.1))
-        etcd.mend_disk()
+        etcd.fix_disk()
 
         etcd.put("a", "2")
 

@@ -32,7 +32,7 @@ from balsad.balsadm.backup.targets import Target
 from balsad.balsadm.backup.verification.restore import build
 from balsad.balsadm.base.problem import Problem
 from balsad.client import Client
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.loops import SmallLoop
 from balsad.client.messages import KeyValue
 from balsad.errors import RequestError

@@ -16,12 +16,12 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.guard.action_log import ActionLog
 from balsad.balsadm.guard.history import ClusterView, History, Member, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, Entry, Event, LogState, Result
-from balsad.balsadm.guard.rules import ACTIONS, MEMBER, Decision, Policy, decide, parse_hours
+from balsad.balsadm.guard.rules import MEMBER, RULES, Decision, Policy, decide, parse_hours
 from tests.kit.fakes.shared_target import SharedTarget
 
 STEP_S = 60.0
 TIMINGS = Timings()
-SETTINGS = Policy(actions={action: parse_hours("always") for action in ACTIONS})
+SETTINGS = Policy(actions={action: parse_hours("always") for action in RULES})
 
 
 @dataclass

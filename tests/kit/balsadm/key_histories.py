@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from balsad.balsadm.history.comparison import KeySet, Past, pack_entry
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
 from tests.kit.fakes.memory_backend import MemoryBackend

@@ -7,8 +7,10 @@ from pathlib import Path
 
 from balsad.base.wire import bytes_field, uvarint
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import NoLeases, Store
-from balsad.server.storage import Backend, schema
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 
 def put(store: Store, key: bytes, value: bytes) -> None:

@@ -7,8 +7,12 @@ import random
 from crc32c import crc32c
 
 from balsad.server.env.protocols import Disk
-from balsad.server.storage import Backend, BackendSnapshot, DefragJob, Next, defragment, schema
-from balsad.server.storage.bolt import View, check
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.snapshot import BackendSnapshot
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.defrag import DefragJob, Next, defragment
 
 BUCKETS = (b"auth", b"key", b"lease", b"meta", b"wide")
 Model = dict[bytes, dict[bytes, bytes]]

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from crc32c import crc32c
 
 from balsad.base.wire import uvarint
-from balsad.server.mvcc import Store
 from balsad.server.mvcc.revision import revision_key, tombstone_key
+from balsad.server.mvcc.store import Store
 from balsad.server.proto.kv_pb2 import KeyValue
 
 

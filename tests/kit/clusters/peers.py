@@ -10,24 +10,23 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from pathlib import Path
 
 from balsad.errors import StoppedError
+from balsad.server.core.maintenance.corruption import HashKv
 from balsad.server.env.real import real_env
-from balsad.server.membership import Cluster, Member, Version, decode_context, encode_member
-from balsad.server.peer import DbSnapshot, HashKv, LeaseTimes, PeerListener, PeerTls, PeerTransport, peer_server
-from balsad.server.raft import (
-    ConfChange,
-    ConfChangeType,
-    Config,
-    Entry,
-    EntryType,
-    HardState,
-    MemoryLog,
-    Message,
-    RawNode,
-    Snapshot,
-    codec,
-)
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Member, decode_context, encode_member
+from balsad.server.membership.versions import Version
+from balsad.server.peer.backend import DbSnapshot, LeaseTimes
+from balsad.server.peer.listener import PeerListener
+from balsad.server.peer.server import peer_server
+from balsad.server.peer.transport import PeerTransport
+from balsad.server.raft import codec
+from balsad.server.raft.config import Config
 from balsad.server.raft.kinds import MSG_SNAP
-from balsad.server.storage import Snapshotter
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType, HardState, Message, Snapshot
+from balsad.server.raft.node import RawNode
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.transport.tls.peer import PeerTls
 from tests.kit.waiting import async_wait_until
 
 TICK_S = 0.05

@@ -5,20 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from balsad.server.raft import (
-    ConfChange,
-    ConfChangeV2,
-    Config,
-    ConfState,
-    Entry,
-    MemoryLog,
-    Message,
-    RaftError,
-    RawNode,
-    Ready,
-    Snapshot,
-)
 from balsad.server.raft.codec import decode_conf_change, decode_conf_change_v2
+from balsad.server.raft.config import Config
+from balsad.server.raft.errors import RaftError
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeV2, ConfState, Entry, Message, Snapshot
+from balsad.server.raft.node import RawNode
+from balsad.server.raft.ready import Ready
 
 
 def entry(data: bytes = b"x", context: Any = None) -> Entry:

@@ -10,25 +10,13 @@ import contextlib
 import random
 from typing import Any
 
-from balsad.server.raft import (
-    APPEND_THREAD,
-    APPLY_THREAD,
-    LEADER,
-    ConfChangeSingle,
-    ConfChangeV2,
-    Config,
-    ConfState,
-    Entry,
-    HardState,
-    MemoryLog,
-    Message,
-    ProposalDroppedError,
-    RaftError,
-    RawNode,
-    Snapshot,
-    StepPeerNotFoundError,
-)
 from balsad.server.raft.codec import decode_conf_change_v2
+from balsad.server.raft.config import Config
+from balsad.server.raft.errors import ProposalDroppedError, RaftError, StepPeerNotFoundError
+from balsad.server.raft.kinds import APPEND_THREAD, APPLY_THREAD, LEADER
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChangeSingle, ConfChangeV2, ConfState, Entry, HardState, Message, Snapshot
+from balsad.server.raft.node import RawNode
 from balsad.server.raft.tracker import SNAPSHOT
 
 ADD, REMOVE, ADD_LEARNER = 0, 1, 3

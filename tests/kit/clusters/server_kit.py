@@ -9,19 +9,19 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from balsad.server.config import ServerConfig
 from balsad.server.config.build_info import is_compiled
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.config.urls import parse_url
 from balsad.server.core.kv.read import known_bytes, read_put, read_txn
 from balsad.server.core.kv.requests import put_of, txn_of
 from balsad.server.core.log.propose import PLAIN_PUT, PLAIN_TXN, Pending, Result
 from balsad.server.core.member import Member
-from balsad.server.env import Disk, Env
+from balsad.server.env.protocols import Disk, Env
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import raft_internal_pb2
-from balsad.server.raft import Entry, EntryType
-from balsad.server.storage.wal import INLINE, WalOptions
-from balsad.server.transport import Headers
+from balsad.server.raft.messages import Entry, EntryType
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.transport.methods import Headers
 from tests.kit.fakes.wire import RawClient, Toy, window_update
 from tests.kit.waiting import async_wait_until
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 
-from balsad.server.mvcc.protocols import Run, Stretch
+from balsad.server.storage.bolt.runs import LeafRun as Run
+from balsad.server.storage.bolt.tree import Stretch
 
 
 class MemoryBackend:

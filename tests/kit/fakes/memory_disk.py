@@ -6,7 +6,7 @@ import os
 import random
 from collections.abc import Sequence
 
-from balsad.server.env import Mapping
+from balsad.server.env.protocols import Mapping
 
 SECTOR = 512
 

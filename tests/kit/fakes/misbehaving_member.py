@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from balsad.errors import Code
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 from bench.loads.workloads import PUT, RANGE
 from tests.kit.processes.running_server import Running
 

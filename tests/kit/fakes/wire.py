@@ -9,9 +9,13 @@ from struct import pack, unpack_from
 import hpack
 
 from balsad.errors import Code, KeyNotFoundError, RequestError
-from balsad.server.transport import Call, Headers, HttpRequest, HttpResponder, Limits, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.http import HttpRequest, HttpResponder
 from balsad.server.transport.http1_connection import Http1Connection
 from balsad.server.transport.http2_connection import Http2Connection
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.methods import Headers
+from balsad.server.transport.rpc_server import RpcServer
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, PRIORITY, RST, SETTINGS, PUSH, PING, GOAWAY, WINDOW, CONTINUATION = range(10)

@@ -7,9 +7,11 @@ from pathlib import Path
 
 from balsad.base.wire import uvarint
 from balsad.server.env.real import real_env
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 URL = "http://127.0.0.1:2380"
 COMMIT_EVERY = 50_000

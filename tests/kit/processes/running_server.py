@@ -12,7 +12,13 @@ from typing import Any, Self, TypeVar
 
 import uvloop
 
-from balsad.server.transport import Call, Headers, HttpRequest, HttpResponder, Limits, Listener, RpcServer, ServerTls
+from balsad.server.transport.call import Call
+from balsad.server.transport.http import HttpRequest, HttpResponder
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.listener import Listener
+from balsad.server.transport.methods import Headers
+from balsad.server.transport.rpc_server import RpcServer
+from balsad.server.transport.tls.server import ServerTls
 from tests.kit.waiting import wait_until
 
 T = TypeVar("T")

@@ -26,7 +26,7 @@ from typing import Any
 
 import pytest
 
-from balsad.testing import ports
+from balsad.base import ports
 from tests.kit.clusters.settling import is_serving, wait_until_settled
 from tests.kit.judges import judge, release
 from tests.kit.processes.fork_server import launch, run

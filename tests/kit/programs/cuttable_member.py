@@ -10,7 +10,8 @@ import threading
 
 from balsad.balsadm.texts import Texts
 from balsad.main import run
-from balsad.server import config as configuration
+from balsad.server.config.default_host import default_host
+from balsad.server.config.load import load
 from balsad.server.env.real import real_env
 from balsad.testing.loop import MemberLoop
 
@@ -21,7 +22,7 @@ def obey(loop: MemberLoop) -> None:
 
 
 def main(flags: list[str]) -> None:
-    loaded = configuration.load(flags, {}, configuration.default_host)
+    loaded = load(flags, {}, default_host)
     assert loaded.config is not None, loaded.problem or loaded.stderr
     loop = MemberLoop()
     threading.Thread(target=obey, args=(loop,), daemon=True).start()

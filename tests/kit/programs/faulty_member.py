@@ -21,9 +21,9 @@ from typing import Any
 import balsad.main
 from balsad.__main__ import main
 from balsad.server.core.member import Member
-from balsad.server.env import Env
+from balsad.server.env.protocols import Env
 from balsad.server.env.real import RealClock, RealDisk, RealRandom
-from balsad.server.storage.wal import HELPER, INLINE, WalOptions
+from balsad.server.storage.wal.options import HELPER, INLINE, WalOptions
 from tests.kit.processes.servers import Program
 
 

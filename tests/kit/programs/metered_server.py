@@ -112,7 +112,7 @@ def _serve(listener):
 
 if __name__ == "__main__":
     from balsad.__main__ import main
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.env import cycle_sweep
 
     cycle_sweep.INTERVAL_S = 1e6

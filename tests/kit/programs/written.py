@@ -17,7 +17,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from balsad.balsadm.history import FileState
+from balsad.balsadm.history.file import FileState
 from balsad.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError

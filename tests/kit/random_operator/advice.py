@@ -16,8 +16,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from balsad.balsadm.cli.tree import make_root
-
+from balsad.balsadm.commands import make_root
 from balsad.ctl.command import UnknownCommandError
 
 DOCTOR = "balsadm doctor"

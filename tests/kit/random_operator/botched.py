@@ -12,8 +12,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from balsad.server.env.real import real_env
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import read_log, valid_snapshot_entries
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
 from tests.kit.random_operator import advice, file_times
 from tests.kit.random_operator.agreement import check_agreement
 from tests.kit.random_operator.clients import PREFIX, Clients, numbers_in

@@ -18,8 +18,8 @@ from balsad.balsadm.hosts.supervisors.systemd.installer import UnitInstaller
 from balsad.balsadm.hosts.supervisors.systemd.unit_settings import UnitSettings
 from balsad.balsadm.hosts.transport import machine, ssh
 from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool
-from balsad.balsadm.hosts.transport.interface import Transport
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.interface import HostUnreachable, Transport
+from balsad.balsadm.hosts.transport.machine import machine_of
 
 SERVICE = "etcd.service"
 UNITS = "/etc/systemd/system"

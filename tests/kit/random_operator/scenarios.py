@@ -164,7 +164,7 @@ def create_cluster(operator, names):
         return all(host.address in (directory / "clusters.toml").read_text() for host in hosts)
 
     members = ",".join(f"{host.name}=root@{host.address}" for host in hosts)
-    arguments = ["cluster", "create", "prod", f"--hosts={members}", f"--from={operator.site.release}"]
+    arguments = ["cluster", "create", "prod", f"--hosts={members}", f"--release={operator.site.release}"]
     return Task([*arguments, *operator.timeout], sorted(operator.hosts), is_recorded, observe_result=trust_new_ca)
 
 

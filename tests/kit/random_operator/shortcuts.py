@@ -9,7 +9,7 @@ from unittest.mock import patch
 import balsad.balsadm
 from balsad.balsadm.backup.verification.drill import Drill, examine
 from balsad.server.offline import wal_scan
-from balsad.server.storage.wal import WalOptions
+from balsad.server.storage.wal.options import WalOptions
 
 SEGMENT_BYTES = 256_000
 

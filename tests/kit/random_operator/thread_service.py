@@ -11,11 +11,12 @@ from contextlib import suppress
 from unittest.mock import patch
 
 from balsad.main import run
-from balsad.server import config
+from balsad.server.config.default_host import default_host
+from balsad.server.config.load import load
 from balsad.server.env.real import real_env
 from balsad.server.observe.exposition import single
 from balsad.server.observe.process import process_families
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 from balsad.testing.loop import MemberLoop
 from tests.kit.random_operator.oracle import Process
 from tests.kit.random_operator.platform import UNITS, unit_files
@@ -71,7 +72,7 @@ class ThreadService:
         local = {name: f"{host.disk}{value}" if value[:1] == "/" else value for name, value in environment.items()}
         # All hosts share one loopback interface.
         local["ETCD_LISTEN_CLIENT_URLS"] = re.sub(r",\w+://127\.[^,]+", "", local["ETCD_LISTEN_CLIENT_URLS"])
-        loaded = config.load(re.findall(r"--etcd-level=\S+", host.read(program)), local, config.default_host)
+        loaded = load(re.findall(r"--etcd-level=\S+", host.read(program)), local, default_host)
         assert loaded.config and not loaded.problem, f"{host.name} has invalid settings: {loaded}"
         loop = self._loop = MemberLoop()
         self._task = loop.create_task(run(loaded.config, real_env(), owns_process=False))

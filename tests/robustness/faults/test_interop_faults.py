@@ -24,7 +24,8 @@ import pytest
 
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.clients.v3 import V3, connect
 from tests.kit.processes.servers import Member, balsad, copy_data_dir, etcdutl, real, start
 from tests.kit.programs.faulty_member import faulty

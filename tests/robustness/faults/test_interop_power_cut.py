@@ -22,7 +22,7 @@ import pytest
 from balsad.server.core.kv.requests import txn_of
 from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage.wal import WalError
+from balsad.server.storage.wal.replay import WalError
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, config_of, new_call

@@ -9,7 +9,8 @@ from struct import pack
 
 import pytest
 
-from balsad.server.transport import Limits, grpc_headers, header_block
+from balsad.server.transport import grpc_headers, header_block
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import (
     ACK,
     CONTINUATION,

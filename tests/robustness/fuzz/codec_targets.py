@@ -20,8 +20,8 @@ from balsad.server.core.kv.requests import put_of, txn_of
 from balsad.server.proto import etcdserver_pb2, raft_pb2, record_pb2, rpc_pb2
 from balsad.server.raft import codec
 from balsad.server.raft import messages as raft
-from balsad.server.storage.wal import WalSnapshot
 from balsad.server.storage.wal.record import (
+    WalSnapshot,
     decode_metadata,
     decode_record,
     decode_wal_snapshot,

@@ -10,13 +10,15 @@ from functools import cache
 from pathlib import PurePosixPath
 from typing import Final
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.hashkv import hashkv
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.offline.snapshot_status import snapshot_status
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import Inode
 from tests.robustness.fuzz.engine import Target

@@ -14,13 +14,20 @@ from crc32c import crc32c
 
 from balsad.base.wire import WireError, read_uvarint, skip_field, uvarint
 from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
-from balsad.server.storage import Backend, StorageError
-from balsad.server.storage.bolt import check
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
 from balsad.server.storage.bolt.db import empty_database
 from balsad.server.storage.bolt.meta import fnv1a
+from balsad.server.storage.errors import StorageError
 from balsad.server.storage.snap import SnapError, decode_snap_file, encode_snap_file
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot, read_log, repair, valid_snapshot_entries
-from balsad.server.v2store import SavedStoreError, Store, recover, save
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.repair import repair
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.v2store.recovery import SavedStoreError, recover
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import Inode, MemoryDisk
 from tests.robustness.fuzz.engine import Target

@@ -24,8 +24,9 @@ from balsad.server.api.gateway.routes import ROUTES
 from balsad.server.api.mount import mount
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.storage import schema
-from balsad.server.transport import RpcServer
-from balsad.server.v2store import V2Error, encode_event
+from balsad.server.transport.rpc_server import RpcServer
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import encode_event
 from tests.kit.clusters.server_kit import Running, config_of
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.wire import DATA, END_STREAM, Answer, RawClient, RawHttp1, frame, message

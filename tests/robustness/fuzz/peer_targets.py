@@ -10,11 +10,12 @@ import dns.exception
 import dns.message
 
 from balsad.base.dns_srv import SrvRecord, _in_order, _is_response, _records
-from balsad.server.env import Env
-from balsad.server.peer import PeerTransport, peer_server
+from balsad.server.env.protocols import Env
+from balsad.server.peer.server import peer_server
+from balsad.server.peer.transport import PeerTransport
 from balsad.server.raft.codec import encode_message
 from balsad.server.raft.messages import ConfState, Entry, Message, Snapshot
-from balsad.server.storage import Snapshotter
+from balsad.server.storage.snap import Snapshotter
 from tests.kit.clusters.peers import Inbox, Pages
 from tests.kit.clusters.server_kit import Clock, NoChance
 from tests.kit.fakes.bolt_disks import MappingDisk

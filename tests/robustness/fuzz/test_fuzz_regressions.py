@@ -20,11 +20,13 @@ from balsad.server.peer.member_handlers import revision_of
 from balsad.server.proto import rpc_pb2
 from balsad.server.raft.codec import MessageReader, decode_entry, decode_message, encode_message
 from balsad.server.raft.messages import Entry, HardState, Message
-from balsad.server.storage import Backend, CorruptDatabaseError
-from balsad.server.storage.bolt import check
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot, read_log
-from balsad.server.storage.wal.record import encode_record
-from balsad.server.storage.wal.replay import WalError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot, encode_record
+from balsad.server.storage.wal.replay import WalError, read_log
+from balsad.server.storage.wal.writer import Wal
 from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, AnswerReader, BrokenAnswerError
 from balsad.server.transport.http1_request import CHUNK_LINE_MAX, BadRequestError, ChunkedBody
 from tests.kit.fakes.bolt_disks import MappingDisk

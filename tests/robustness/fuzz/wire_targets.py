@@ -9,8 +9,9 @@ from typing import Any, Final
 
 import hpack
 
+from balsad.base.http2_frames import Http2Error
 from balsad.client.grpc_status import Status
-from balsad.client.http2 import ClientConnection, ProtocolError
+from balsad.client.http2 import ClientConnection
 from balsad.client.stream import Stream
 from balsad.server.peer.codec import AppDecoder, AppEncoder, EncodedEntries, FrameError, MessageDecoder, frame_message
 from balsad.server.raft import messages as raft
@@ -295,7 +296,7 @@ def _feed_responses(parts: list[bytes]) -> tuple[list[_Heard], str]:
     for part in parts:
         try:
             connection.receive(part)
-        except ProtocolError as error:
+        except Http2Error as error:
             why = str(error)
             connection.lost(why)
             break

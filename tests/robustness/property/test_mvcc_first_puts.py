@@ -9,11 +9,13 @@ from typing import Any
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import NoLeases, Store
 from balsad.server.mvcc.first_puts import take_first_puts
+from balsad.server.mvcc.protocols import NoLeases
 from balsad.server.mvcc.revision import KEY_BUCKET, ROW_KEY_SIZE, revision_key
+from balsad.server.mvcc.store import Store
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import Backend, StorageError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.bolt_history import leaf_ids
 
 PAGE = 4096

@@ -8,7 +8,10 @@ import pytest
 
 from balsad.errors import CompactedError
 from balsad.server.config.build_info import is_compiled
-from balsad.server.mvcc import NoLeases, RangeJob, RangeResult, Store, range_job
+from balsad.server.mvcc import range_job
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.range_job import RangeJob
+from balsad.server.mvcc.store import RangeResult, Store
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

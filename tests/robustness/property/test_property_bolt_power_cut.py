@@ -15,8 +15,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.server.storage import Backend, DefragJob, Next, defragment, schema
-from balsad.server.storage.bolt import check
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.defrag import DefragJob, Next, defragment
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import PowerCut
 from tests.kit.real import real_etcdutl

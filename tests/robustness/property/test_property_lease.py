@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from balsad.errors import LeaseExistError, LeaseNotFoundError
-from balsad.server.lease import LeaseExpiredError, Lessor, NotPrimaryError
+from balsad.server.lease.lessor import LeaseExpiredError, Lessor, NotPrimaryError
 from tests.kit.fakes.memory_backend import MemoryBackend
 from tests.kit.tiers import examples
 

@@ -9,8 +9,11 @@ from collections.abc import Generator, Iterator
 import pytest
 
 from balsad.errors import CompactedError
-from balsad.server.mvcc import NoLeases, RangeJob, Store, key_of, listing_counts, value_of
-from balsad.server.mvcc.store import NO_READ_LIMIT, ReadLimitError
+from balsad.server.mvcc import listing_counts
+from balsad.server.mvcc.key_value import key_of, value_of
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.range_job import RangeJob
+from balsad.server.mvcc.store import NO_READ_LIMIT, ReadLimitError, Store
 from tests.kit.checkers.mvcc_model import in_range, put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

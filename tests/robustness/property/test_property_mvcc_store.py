@@ -7,9 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.errors import CompactedError, FutureRevError
-from balsad.server.lease import Lessor
-from balsad.server.mvcc import RangeResult, Store, without_value
+from balsad.server.lease.lessor import Lessor
+from balsad.server.mvcc.key_value import without_value
 from balsad.server.mvcc.revision import KEY_BUCKET
+from balsad.server.mvcc.store import RangeResult, Store
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Op, Put, apply
 from tests.kit.fakes.memory_backend import MemoryBackend
 from tests.kit.tiers import examples

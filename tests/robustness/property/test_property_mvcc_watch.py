@@ -13,8 +13,12 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from balsad.errors import RequestError
-from balsad.server.mvcc import PROGRESS_ID, Event, NoLeases, Store, WatchBatch, WatchStream, catch_up, watch
+from balsad.server.mvcc import catch_up, watch
+from balsad.server.mvcc.event import Event, WatchBatch
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.mvcc.watch_retention import CLIENT_TICKS_MAX
+from balsad.server.mvcc.watch_stream import PROGRESS_ID, WatchStream
 from balsad.server.mvcc.watcher_group import WAITING
 from balsad.server.proto import kv_pb2
 from tests.kit.checkers.mvcc_model import Change, Delete, Model, Put, apply, in_range

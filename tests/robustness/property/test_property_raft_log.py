@@ -5,8 +5,10 @@ from __future__ import annotations
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from balsad.server.raft import CompactedError, Entry, MemoryLog, UnavailableError
+from balsad.server.raft.errors import CompactedError, UnavailableError
 from balsad.server.raft.log import RaftLog
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import Entry
 from balsad.server.raft.sizes import entries_size
 
 

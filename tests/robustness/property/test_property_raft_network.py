@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from balsad.server.raft import Entry
+from balsad.server.raft.messages import Entry
 from tests.kit.clusters.raft_simulation import RaftWorld
 from tests.kit.tiers import examples
 

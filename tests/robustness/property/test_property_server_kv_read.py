@@ -16,7 +16,7 @@ from balsad.server.core.kv.read import read_txn
 from balsad.server.core.kv.requests import txn_of
 from balsad.server.proto import raft_internal_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Headers
+from balsad.server.transport.methods import Headers
 from tests.kit.clusters.server_kit import FakeCall, in_loop, running
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.tiers import examples

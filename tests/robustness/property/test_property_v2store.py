@@ -10,19 +10,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.base.go.timestamps import NS, format_ns, parse_ns
-from balsad.server.v2store import (
-    Event,
-    Outcome,
-    Request,
-    Store,
-    V2Error,
-    apply_request,
-    decode_request,
-    encode_event,
-    encode_request,
-    recover,
-    save,
-)
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event, encode_event
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.requests import Outcome, Request, apply_request, decode_request, encode_request
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 from tests.kit.tiers import examples
 
 NOW = 1_700_000_000 * NS

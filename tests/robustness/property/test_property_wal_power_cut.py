@@ -13,8 +13,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
-from balsad.server.storage import Snapshotter
-from balsad.server.storage.wal import INLINE, Replay, Wal, WalError, WalOptions, WalSnapshot, read_log, wal_exists
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import Replay, WalError, read_log
+from balsad.server.storage.wal.segments import wal_exists
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.fakes.memory_disk import MemoryDisk, PowerCut
 from tests.kit.tiers import examples, sized
 

@@ -9,11 +9,12 @@ from balsad.base.wire import WireError
 from balsad.server.proto import record_pb2
 from balsad.server.raft.codec import decode_entry, decode_hard_state
 from balsad.server.raft.messages import ConfState, Entry, HardState
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot, read_log, repair, valid_snapshot_entries
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.options import INLINE, WalOptions
 from balsad.server.storage.wal.record import (
     ENTRY,
     STATE,
+    WalSnapshot,
     decode_frame_head,
     decode_record,
     decode_wal_snapshot,
@@ -21,6 +22,9 @@ from balsad.server.storage.wal.record import (
     encode_record,
     encode_wal_snapshot,
 )
+from balsad.server.storage.wal.repair import repair
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.fakes.memory_disk import MemoryDisk
 from tests.kit.tiers import examples
 

@@ -10,9 +10,9 @@ from struct import pack
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import Backend
-from balsad.server.storage.bolt import CorruptDatabaseError
+from balsad.server.storage.backend import Backend
 from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
 from balsad.server.storage.bolt.runs import LeafRun
 from tests.kit.checkers.bolt_history import History, leaf_ids
 from tests.unit.server.storage.test_storage_bulk_reads import KEY, PAGE, change, filled, split

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from balsad.balsadm.history.salvage import salvage
-from balsad.balsadm.survey.member_files.positions import read_copy
+from balsad.balsadm.survey.member_files.local_positions import read_copy
 from balsad.sim import rebuild
 from balsad.sim.plan import plan_of
 from balsad.sim.report import report

@@ -10,7 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from balsad.client import codec, messages
-from balsad.client.codec import BOOL, BYTES, INT64, MESSAGE, STRING, UINT64, CodecError, Message
+from balsad.client.codec import Message
+from balsad.client.encoding import BOOL, BYTES, INT64, MESSAGE, STRING, UINT64, CodecError
 from balsad.server.proto import auth_pb2, kv_pb2, rpc_pb2
 
 KINDS = {

@@ -7,9 +7,10 @@ from collections.abc import Iterator
 import pytest
 from hpack import Decoder, Encoder
 
+from balsad.base.http2_frames import Http2Error
 from balsad.client import http2
 from balsad.client.grpc_status import Status
-from balsad.client.http2 import ClientConnection, ProtocolError
+from balsad.client.http2 import ClientConnection
 from balsad.client.stream import Stream
 
 SETTINGS_EMPTY = b"\0\0\0\x04\0\0\0\0\0"
@@ -367,7 +368,7 @@ def test_padding_and_priority_are_stripped() -> None:
 def test_a_server_that_does_not_speak_http_2(data: bytes) -> None:
     connection = ClientConnection(scheme="http", authority="a", user_agent="u")
 
-    with pytest.raises(ProtocolError):
+    with pytest.raises(Http2Error):
         connection.receive(data + bytes(9))
 
 
@@ -388,5 +389,5 @@ def test_a_server_that_violates_the_protocol(data: bytes) -> None:
     server = Server()
     server.open()
 
-    with pytest.raises(ProtocolError):
+    with pytest.raises(Http2Error):
         server.give(data)

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 
 from balsad.client import compare, get_request, put_request
-from balsad.client.codec import encode
 from balsad.client.election import Election
+from balsad.client.encoding import encode
 from balsad.client.kv import operation
 from balsad.client.lock import Lock
 from balsad.client.messages import TxnRequest

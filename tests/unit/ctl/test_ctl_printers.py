@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from balsad.client import messages as m
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.printers import make_printer
 from balsad.ctl.printers.base import Health, Printer

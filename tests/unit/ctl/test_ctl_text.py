@@ -7,7 +7,8 @@ import ssl
 import pytest
 
 from balsad.base.go.numbers import parse_int, parse_uint
-from balsad.ctl.go_text import back_quote, bytes_of, humanize_bytes, text_of, unquote
+from balsad.base.go.sizes import humanize_bytes
+from balsad.ctl.go_text import back_quote, bytes_of, text_of, unquote
 from balsad.ctl.logs import reason
 from balsad.ctl.printers.table import boxed_table_text, table_text
 from balsad.ctl.tabwriter import align

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from balsad.server.raft import ConfChangeError, ConfChangeSingle
 from balsad.server.raft.confchange import Changer
+from balsad.server.raft.errors import ConfChangeError
+from balsad.server.raft.messages import ConfChangeSingle
 from balsad.server.raft.tracker import Tracker
 from tests.kit.clusters.raft_text import describe_progress
 from tests.unit.scenarios.scenario_files import Command

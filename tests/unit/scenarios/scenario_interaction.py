@@ -8,25 +8,22 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from balsad.server.raft import (
+from balsad.server.raft.codec import decode_conf_change, decode_conf_change_v2
+from balsad.server.raft.config import Config
+from balsad.server.raft.errors import RaftError
+from balsad.server.raft.kinds import (
     APPEND_THREAD,
     APPLY_THREAD,
+    MESSAGE_NAMES,
+    MSG_SNAP,
+    MSG_STORAGE_APPEND,
     NO_LIMIT,
     ROLE_NAMES,
-    ConfChange,
-    ConfChangeV2,
-    Config,
-    ConfState,
-    Entry,
-    HardState,
-    MemoryLog,
-    Message,
-    RaftError,
-    RawNode,
-    Snapshot,
+    is_local_target,
 )
-from balsad.server.raft.codec import decode_conf_change, decode_conf_change_v2
-from balsad.server.raft.kinds import MESSAGE_NAMES, MSG_SNAP, MSG_STORAGE_APPEND, is_local_target
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeV2, ConfState, Entry, HardState, Message, Snapshot
+from balsad.server.raft.node import RawNode
 from tests.kit.clusters.raft_text import describe_entries, describe_message, describe_progress, describe_ready
 from tests.unit.scenarios.scenario_confchange import parse_changes, parse_id
 from tests.unit.scenarios.scenario_files import Command

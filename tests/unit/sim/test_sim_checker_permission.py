@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from balsad.errors import PermissionDeniedError
-from balsad.sim.checkers import check_permissions
+from balsad.sim.checkers.permission import check_permissions
 from balsad.sim.history import DONE, REFUSED, History, Operation, PermissionStep
 from balsad.sim.requests import Put
 

@@ -7,7 +7,7 @@ import shutil
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.base.go.sizes import humanize_bytes
 
 RESERVE_BYTES: Final = 192 << 20
 """Left free: the disk is often etcd's own, which needs two WAL segments of 64 MB."""

@@ -73,8 +73,6 @@ class Journal:
         self._synced: dict[str, tuple[int, int, int]] = {}
         """By path: the inode, size and time of the last change with which a work file was synced."""
 
-    folder = property(lambda self: self.directory)  # an alias, for compatibility
-
     @property
     def id(self) -> str:
         return os.path.basename(self.directory)

@@ -12,7 +12,7 @@ from importlib import import_module
 from typing import Any, ClassVar, Final, Self
 
 from balsad.balsadm.base.next_command import Advice, Chain, NextCommand
-from balsad.base.go.errors import reason as reason
+from balsad.base.go.errors import reason
 
 FAILED: Final = 1
 USAGE: Final = 2

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
@@ -29,7 +28,6 @@ from balsad.errors import RequestError
 
 FORMS: Final = ("simple", "json", "table")
 _REPAIRS: Final = ("recover", "restore")
-_CHILD_OF_OLD_GUARD: Final = ["-P", "-c", "from balsad.ctl.balsadm import main; main()"]
 
 
 def run(console: Console, args: list[str]) -> int:
@@ -87,10 +85,6 @@ def _run_subcommand(context: Context) -> int:
     finally:
         context.output.end_progress()
         context.session.release_routes()
-    if sys.orig_argv[1:4] == _CHILD_OF_OLD_GUARD and context.output.format == "json":
-        from balsad.balsadm.guard.upgrade import adapt_for_old_guard
-
-        adapt_for_old_guard(context)
     context.output.finish()
     return context.output.code
 

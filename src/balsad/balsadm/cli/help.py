@@ -143,7 +143,7 @@ def usage_of(command: Command) -> str:
 def own_flags(command: Command) -> list[Flag]:
     """The flags of a command other than the global ones."""
     common = {flag.name for flag in common_flags()} | {"help"}
-    return [flag for flag in command.merged_flags.in_order() if flag.name not in common and not flag.extra]
+    return [flag for flag in command.merged_flags.in_order() if flag.name not in common]
 
 
 def flag_row(flag: Flag, command: Command, texts: Texts) -> Row:

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.history import State, is_prefix
-from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.history.state import State, is_prefix, shown_key
 from balsad.balsadm.invocation.context import Context
 from balsad.ctl.go_text import bytes_of
 

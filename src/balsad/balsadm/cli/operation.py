@@ -5,7 +5,6 @@ from __future__ import annotations
 from balsad.balsadm.guard.maintenance import Window
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
-from balsad.balsadm.invocation.launcher import file_access as file_access
 from balsad.balsadm.operations.engine.runner import Runner
 
 

@@ -24,7 +24,8 @@ def add_way_out(context: Context, problem: Problem) -> None:
     output = context.output
     if not output.retry_command or problem.id not in _CAUSED_BY_STATE or problem.code == PARTLY or problem.knows_cause:
         return
-    from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+    from balsad.balsadm.survey.cluster_survey import take_survey
+    from balsad.balsadm.survey.inputs import Depth
     from balsad.balsadm.survey.situations import situation_of
 
     with suppress(*FAILURES):  # the refusal itself must not be hidden

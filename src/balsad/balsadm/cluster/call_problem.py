@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from balsad.balsadm.base.problem import USAGE, Problem, Unreachable, UserWanted
-from balsad.balsadm.cluster.members import why_unreachable
+from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.errors import RequestError
 
 _USER_WANTED: Final = ("permission denied", "user name is empty", "user name not found", "auth: user not found")

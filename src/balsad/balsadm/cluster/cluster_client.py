@@ -20,7 +20,6 @@ from balsad.balsadm.cluster.members import (
     call_endpoint,
     log_in,
     probe_cluster,
-    reach,
     run_concurrently,
     serves,
     single_endpoint,
@@ -28,7 +27,7 @@ from balsad.balsadm.cluster.members import (
 )
 from balsad.balsadm.cluster.metrics import Metrics
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
-from balsad.balsadm.cluster.probing import read_linearizably
+from balsad.balsadm.cluster.probing import reach, read_linearizably
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.cluster.verdict import Read
 from balsad.balsadm.output.reporter import Reporter
@@ -271,8 +270,6 @@ class ClusterClient(BlockingClient):
     def probe(self) -> list[MemberStatus]:
         """All members, each queried directly."""
         return self.run(probe_cluster(self.client, self.timeout_s))
-
-    look = probe  # an alias, for compatibility
 
     def probe_if_up(self) -> list[MemberStatus]:
         """All members; empty if none responds."""

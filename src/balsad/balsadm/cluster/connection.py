@@ -14,9 +14,10 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.balsadm.base.problem import USAGE, Problem, reason
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.texts import UnnamedCluster
+from balsad.base.go.errors import reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.context import make_tls
 from balsad.ctl.flags import FlagSet

@@ -11,9 +11,13 @@ from typing import Any, Final, TypeVar
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.identity import Occupant, ServerId, identify
-from balsad.balsadm.cluster.probing import Probed, probe_endpoint, probe_member, read_linearizably
-from balsad.balsadm.cluster.probing import reach as reach
-from balsad.balsadm.cluster.probing import why_unreachable as why_unreachable
+from balsad.balsadm.cluster.probing import (
+    Probed,
+    probe_endpoint,
+    probe_member,
+    reach,
+    read_linearizably,
+)
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
 from balsad.balsadm.cluster.verdict import ClusterHealth, Contact, Health, Probe, Read, classify
 from balsad.base.load import PROBE_KEY

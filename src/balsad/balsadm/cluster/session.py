@@ -16,7 +16,8 @@ from balsad.balsadm.base.next_command import (
     for_cluster,
     of_cluster,
 )
-from balsad.balsadm.base.problem import REFUSED, USAGE, LoginSlow, NoResponse, Problem, reason
+from balsad.balsadm.base.problem import REFUSED, USAGE, LoginSlow, NoResponse, Problem
+from balsad.base.go.errors import reason
 from balsad.ctl.console import Console, Failure
 from balsad.ctl.flags import FlagSet
 from balsad.errors import RequestError, UserEmptyError
@@ -224,11 +225,6 @@ class ClusterSession:
             refine_verdicts(seen, page_tls(self.connection))
         self.note_members(seen)
         return seen
-
-    # Aliases, for compatibility.
-    look = probe
-    noted = property(lambda self: self.recorded)
-    noted_id = property(lambda self: self.recorded_id)
 
     def note_members(self, seen: Sequence[MemberStatus], *, is_new: bool = False) -> None:
         """Remember who belongs to the cluster. `is_new`: it was recreated with another ID."""

@@ -9,7 +9,6 @@ from balsad.balsadm.commands.flags import (
     follow_flags,
     keep_flags,
     lists,
-    renamed,
     repeated,
     switch,
     text,
@@ -46,9 +45,9 @@ def _protect() -> Command:
 
 
 def _backup() -> list[Command]:
-    once = [renamed("from", text("member")), *texts("every", "once-per", "metrics-file"), switch("read-all")]
-    once += [renamed("no-proof", switch("no-restore-test")), *lists("recipient"), switch("unencrypted")]
-    verify = [renamed("drill", switch("restore-test")), switch("read-all"), switch("changes"), text("timeline")]
+    once = [text("member"), *texts("every", "once-per", "metrics-file"), switch("read-all")]
+    once += [switch("no-restore-test"), *lists("recipient"), switch("unencrypted")]
+    verify = [switch("restore-test"), switch("read-all"), switch("changes"), text("timeline")]
     schedule = [*texts("every", "time", "print", "secret"), switch("remove"), switch("follow")]
     return [
         Subcommand(

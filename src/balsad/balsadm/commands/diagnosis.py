@@ -13,7 +13,6 @@ from balsad.balsadm.commands.flags import (
     switch,
     text,
     texts,
-    unlisted,
 )
 from balsad.balsadm.commands.shapes import (
     ADDRESS,
@@ -115,7 +114,6 @@ def commands() -> list[Command]:
             "du [PREFIX]",
             "diagnosis.du:run",
             point("at"),
-            unlisted(text("backup")),
             number("depth", 2),
             number("limit", 20),
             *restore_point_flags(),

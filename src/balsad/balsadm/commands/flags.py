@@ -65,17 +65,6 @@ def switch(name: str, shorthand: str = "") -> Flag:
     return Flag(BOOL, name, False, "", shorthand)
 
 
-def renamed(former_name: str, flag: Flag) -> Flag:
-    flag.former_name = former_name
-    return flag
-
-
-def unlisted(flag: Flag) -> Flag:
-    """A released flag that another one has replaced. It works, and the help leaves it out."""
-    flag.extra = True
-    return flag
-
-
 def common_flags() -> list[Flag]:
     """Flags of every command: the cluster, etcdctl's connection flags, the output format."""
     return [

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsad.balsadm.commands.declaration import Subcommand
-from balsad.balsadm.commands.flags import lists, renamed, roll_flags, text
+from balsad.balsadm.commands.flags import lists, roll_flags, text
 from balsad.balsadm.commands.shapes import CLUSTER, REPAIR
 from balsad.ctl.command import Command
 
@@ -26,7 +26,7 @@ def commands() -> list[Command]:
 
 
 def _cluster() -> list[Command]:
-    create = [*lists("hosts"), renamed("from", text("release")), text("program-dir", default="/opt")]
+    create = [*lists("hosts"), text("release"), text("program-dir", default="/opt")]
     return [
         Subcommand(
             "add NAME",

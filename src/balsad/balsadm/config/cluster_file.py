@@ -23,9 +23,10 @@ from typing import Any, Final
 
 from balsad.balsadm.base.addresses import address_of
 from balsad.balsadm.base.files import PUBLIC_FILE, is_read_only, make_directory, replace_file
-from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, reason, unknown
+from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as, unknown
 from balsad.balsadm.base.redaction import MASK, redact_all
 from balsad.balsadm.config.keys import CLUSTER, FILE, Key, Kind, Named
+from balsad.base.go.errors import reason
 from balsad.base.typed_text import NotTextError, decode_typed, encode_like, lookalikes
 
 SYSTEM_FILE: Final = "/etc/balsad/clusters.toml"

@@ -20,7 +20,7 @@ from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import Problem, TargetEmpty
 from balsad.balsadm.base.redaction import redact
 from balsad.balsadm.doctor.gather import with_unread
-from balsad.balsadm.survey.cluster_survey import Sources, has_backups
+from balsad.balsadm.survey.inputs import Sources, has_backups
 from balsad.balsadm.survey.readings.cluster import BackupFacts, Facts
 from balsad.balsadm.texts.message import statement_of
 

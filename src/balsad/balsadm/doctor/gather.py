@@ -14,9 +14,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, page_tls
-from balsad.balsadm.doctor.key_hashes import HASH_S as HASH_S
-from balsad.balsadm.doctor.key_hashes import REQUEST_S as REQUEST_S
-from balsad.balsadm.doctor.key_hashes import comparable_voters, read_hashes
+from balsad.balsadm.doctor.key_hashes import REQUEST_S, comparable_voters, read_hashes
 from balsad.balsadm.survey.readings.cluster import (
     Facts,
     MemberFacts,

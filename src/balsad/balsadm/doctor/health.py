@@ -26,11 +26,8 @@ from balsad.balsadm.doctor.checks import (
     needs,
 )
 from balsad.balsadm.doctor.collection import collect
-from balsad.balsadm.survey.api_facts import initial_facts as initial_facts
-from balsad.balsadm.survey.cluster_survey import Depth, take_survey
-from balsad.balsadm.survey.cluster_survey import Sources as Sources
-from balsad.balsadm.survey.cluster_survey import probe_facts as probe_facts
-from balsad.balsadm.survey.member_search.silent_cluster import recorded_members as recorded_members
+from balsad.balsadm.survey.cluster_survey import take_survey
+from balsad.balsadm.survey.inputs import Depth, Sources
 from balsad.balsadm.survey.readings.cluster import Facts
 
 if TYPE_CHECKING:

@@ -20,15 +20,17 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.path_access import require_path_access
 from balsad.balsadm.hosts.rejoining import require_intact_files, require_rejoins
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, SshMissing, on_all
+from balsad.balsadm.hosts.transport.interface import HostUnreachable, SshMissing
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.operations.certs.expiry import expired_at
 from balsad.balsadm.operations.upgrade.next_start import check_next_start

@@ -18,8 +18,8 @@ from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.cluster.member_records import KnownMember
-from balsad.balsadm.cluster.members import why_unreachable
 from balsad.balsadm.cluster.metrics_endpoint import fetch_metrics
+from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.doctor.key_hashes import REQUEST_S
 from balsad.balsadm.survey.readings.cluster import CertificateFacts, MemberFacts
 from balsad.balsadm.texts import Texts

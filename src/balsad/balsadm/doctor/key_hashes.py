@@ -9,7 +9,8 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.base.unknown import Unknown
-from balsad.balsadm.cluster.members import call_endpoint, run_concurrently, why_unreachable
+from balsad.balsadm.cluster.members import call_endpoint, run_concurrently
+from balsad.balsadm.cluster.probing import why_unreachable
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.survey.readings.cluster import (
     Facts,

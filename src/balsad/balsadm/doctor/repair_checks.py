@@ -16,8 +16,8 @@ from balsad.balsadm.doctor.checks import (
 )
 from balsad.balsadm.doctor.gather import with_certificates, with_hashes
 from balsad.balsadm.survey.api_facts import initial_facts
-from balsad.balsadm.survey.cluster_survey import Depth, take_survey
-from balsad.balsadm.survey.inputs import Sources
+from balsad.balsadm.survey.cluster_survey import take_survey
+from balsad.balsadm.survey.inputs import Depth, Sources
 from balsad.balsadm.survey.readings.cluster import Facts, members_of
 
 if TYPE_CHECKING:

@@ -21,7 +21,8 @@ from balsad.balsadm.doctor.checks import RESOURCES, needs
 from balsad.balsadm.performance.sampler import TAIL_PROBES, WINDOW_S, Sampler, reachable_members
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.store import open_store, store_path
-from balsad.balsadm.survey.cluster_survey import ClusterSurvey, Sources
+from balsad.balsadm.survey.cluster_survey import ClusterSurvey
+from balsad.balsadm.survey.inputs import Sources
 from balsad.balsadm.survey.readings.cluster import Facts, Unread
 
 _SAMPLE_S: Final = 1.1

@@ -19,7 +19,8 @@ from balsad.balsadm.doctor.checks import (
     METRICS,
     needs,
 )
-from balsad.balsadm.survey.cluster_survey import ClusterSurvey, Depth
+from balsad.balsadm.survey.cluster_survey import ClusterSurvey
+from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.host import DataState
 

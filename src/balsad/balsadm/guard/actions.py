@@ -19,7 +19,6 @@ from typing import Any, Final, NamedTuple
 from balsad.balsadm.base.next_command import NextCommand, balsadm
 from balsad.balsadm.base.problem import PARTLY, REFUSED, Problem
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.doctor.health import initial_facts
 from balsad.balsadm.guard import state
 from balsad.balsadm.guard.action_log import ActionLog, open_action_log
 from balsad.balsadm.guard.alerts import ERROR, Alert, Key
@@ -34,6 +33,7 @@ from balsad.balsadm.invocation.subcommand import error_texts, run_balsadm
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.recover.compaction import compaction
+from balsad.balsadm.survey.api_facts import initial_facts
 
 _OVERTAKEN: Final = ("cluster-locked", "host-taken", "guard-busy", "repair-runs", "plan-changed")
 """Refusals that mean that an operator was first."""

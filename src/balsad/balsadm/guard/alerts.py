@@ -15,7 +15,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from balsad.balsadm.doctor.checks import Alerting, with_alerting
+from balsad.balsadm.doctor.checks import with_alerting
+from balsad.balsadm.doctor.checks.declaration import Alerting
 
 RESOLVE_AFTER_S: Final = 300.0
 ERROR: Final = "error"
@@ -92,11 +93,6 @@ class Notification:
     def is_escalation(self) -> bool:
         return not self.is_resolved and self.channel in self.alert.told
 
-    @property
-    def trouble(self) -> Alert:
-        """An alias of `alert`, for compatibility."""
-        return self.alert
-
 
 class AlertTracker:
     """`record_check` returns a notification after every check until `delivered` is called for it."""
@@ -153,8 +149,6 @@ class AlertTracker:
         for alert in [alert for key, alert in self._alerts.items() if key not in current]:
             due += self._resolve(alert, result)
         return due
-
-    look = record_check  # an alias, for compatibility
 
     def _resolve(self, alert: Alert, result: CheckResult) -> list[Notification]:
         if alert.told and result.may_hide(alert):

@@ -13,7 +13,7 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import cluster_health
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks import METRICS
-from balsad.balsadm.doctor.health import gather, probe_facts
+from balsad.balsadm.doctor.health import gather
 from balsad.balsadm.guard.alerts import Key
 from balsad.balsadm.guard.history import ClusterView, Member
 from balsad.balsadm.guard.messages import problem_text
@@ -24,6 +24,7 @@ from balsad.balsadm.invocation.context import Context, SilentContext, may_lose_w
 from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
 from balsad.balsadm.operations.engine.leftovers import on_host
 from balsad.balsadm.operations.engine.same_keys import check_same_keys
+from balsad.balsadm.survey.cluster_survey import probe_facts
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.table.actions import RecoverMember

@@ -19,10 +19,11 @@ from dataclasses import astuple, dataclass
 from typing import IO, Any, Final
 from urllib.parse import unquote, unquote_plus, urlsplit
 
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.redaction import MASK
 from balsad.balsadm.guard import formats
 from balsad.balsadm.guard.formats import Format, Message
+from balsad.base.go.errors import reason
 
 TIMEOUT_S: Final = 30.0
 VARIABLE: Final = "BALSAD_NOTICE"

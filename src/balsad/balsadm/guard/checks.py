@@ -11,7 +11,8 @@ from balsad.balsadm.backup.protection.findings import remedy_for
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.stored_command import decode_advice
-from balsad.balsadm.doctor.checks import CHECKS, RESOURCES, Alerting, with_alerting
+from balsad.balsadm.doctor.checks import CHECKS, RESOURCES, with_alerting
+from balsad.balsadm.doctor.checks.declaration import Alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult, Key, alert_key
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.invocation.context import Context

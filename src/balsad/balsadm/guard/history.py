@@ -6,8 +6,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
-from balsad._moved import accept_old_keywords
-
 _REVISION_SAMPLES: Final = 12
 """Per `Timings.keep_s`."""
 
@@ -58,9 +56,6 @@ class Timings:
     def claim_s(self) -> float:
         """How long another guard's claim is trusted without renewal. A check during an outage takes many seconds."""
         return 2 * self.check_interval_s + 60.0
-
-
-accept_old_keywords(Timings, look_s="check_interval_s", second_look_s="recheck_s", calm_s="change_cooldown_s")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

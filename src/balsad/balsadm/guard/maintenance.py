@@ -16,7 +16,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.cluster.cluster_client import connect
-from balsad.balsadm.doctor.checks import Alerting, with_alerting
+from balsad.balsadm.doctor.checks import with_alerting
+from balsad.balsadm.doctor.checks.declaration import Alerting
 from balsad.balsadm.guard.action_log import ActionLog, known_cluster_id, open_action_log
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.checks import OUTAGES

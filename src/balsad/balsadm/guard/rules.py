@@ -318,4 +318,3 @@ RULES: Final[Mapping[str, Rule]] = {
     LEADER: Rule(find=_find_slow_leader, blockers=_leader_blockers, command=balsadm("recover leader")),
 }
 """In order of urgency: the first action that is due begins."""
-ACTIONS: Final = tuple(RULES)

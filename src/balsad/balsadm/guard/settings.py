@@ -49,11 +49,6 @@ def load_settings(context: Context) -> GuardSettings:
     return GuardSettings(channels=channels, policy=policy, heartbeat=heartbeat)
 
 
-def load_channels(context: Context) -> Mapping[str, Channel]:
-    """Raises Problem."""
-    return load_settings(context).channels
-
-
 def _parse_hours(cluster: KnownCluster, action: str, text: str) -> Hours:
     try:
         return parse_hours(text)

@@ -8,7 +8,8 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.balsadm.cluster.session import FAILURES
-from balsad.balsadm.doctor.checks import Alerting, with_alerting
+from balsad.balsadm.doctor.checks import with_alerting
+from balsad.balsadm.doctor.checks.declaration import Alerting
 from balsad.balsadm.guard.alerts import Alert, CheckResult
 from balsad.balsadm.guard.messages import problem_text
 from balsad.balsadm.history import usage

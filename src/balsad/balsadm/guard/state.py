@@ -17,11 +17,12 @@ from typing import Any, Final, TypeVar
 
 from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import REFUSED, GuardRunning, Problem, os_errors_as, reason
+from balsad.balsadm.base.problem import REFUSED, GuardRunning, Problem, os_errors_as
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.guard.alerts import Alert
 from balsad.balsadm.guard.history import History
 from balsad.balsadm.guard.rules import Decision
+from balsad.base.go.errors import reason
 
 T = TypeVar("T")
 FORMAT: Final = 1

@@ -1,68 +1,19 @@
 """Keeping a guard running while its package is upgraded in place.
 
 A guard restarts itself, under the same process ID, once the new version is installed and starts: `UpgradeWatcher`.
-
-A guard without that check (the "old guard") keeps running. It runs the new `balsadm` as child processes and fails on
-findings that it has no text for, so `adapt_for_old_guard` rewrites them. When it imports a module that has moved, a
-stub at the old path restarts it; tools/upgrade_stubs.py adds those to the wheel.
-
-An editable installation has no stubs. There, such a guard exits at its first late import, and systemd restarts it.
 """
 
 from __future__ import annotations
 
 import os
-from typing import Any, Final
+from typing import Final
 
 import balsad
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.invocation.context import Context
-from balsad.balsadm.invocation.subcommand import CONNECTION, finding_text, run_balsadm
+from balsad.balsadm.invocation.subcommand import CONNECTION, run_balsadm
 
 _DRY_RUN_TIMEOUT_S: Final = 300.0
-_OLD_FINDINGS: Final = {
-    **dict.fromkeys(("no-leader", "alarm-space", "alarm-corrupt", "no-backup", "backup-unproven", "open-to-all"), ""),
-    **dict.fromkeys(("repair-runs", "repair-unfinished", "learner-stuck"), ""),
-    "applied-behind": "count",
-    "backup-old": "age",
-    "backup-same-disk": "path",
-    "cert-expiry": "date",
-    "cert-names": "host names",
-    "clock-differs": "other seconds",
-    "cluster-mismatch": "found wanted",
-    "cron-every-minute": "line",
-    "data-lost": "revision saved",
-    "disk-slow": "ms",
-    "fragmented": "share",
-    "hash-differs": "member other revision",
-    "leader-changes": "count hours",
-    "member-down": "reason",
-    "member-hidden": "other reason",
-    "name-mismatch": "place wanted",
-    "no-answer": "endpoints",
-    "no-compaction": "revision",
-    "peer-slow": "ms peer",
-    "space-forecast": "days share",
-    "stale-dirs": "days",
-    "unreachable": "endpoints reason",
-    "url-scheme": "wanted",
-    "version-mixed": "found wanted",
-}
-"""The findings of `doctor` that the old guard has texts for, with the fields that each text needs."""
-
-
-def adapt_for_old_guard(context: Context) -> None:
-    """Replace each finding that the old guard cannot print with `tool`, whose text is one of its fields."""
-    adapted = []
-    for finding in context.output.findings:
-        fields: dict[str, Any] = dict(finding)
-        needed = _OLD_FINDINGS.get(fields["id"])
-        if needed is not None and set(needed.split()) <= fields["facts"].keys():
-            adapted.append(finding)
-        elif "cause" not in fields:
-            about = f"{fields['id']} {fields['about']}".strip()
-            adapted.append({**finding, "id": "tool", "about": about, "facts": {"text": finding_text(context, fields)}})
-    context.output.findings[:] = adapted
 
 
 class UpgradeWatcher:

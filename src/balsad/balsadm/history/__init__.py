@@ -21,10 +21,3 @@
 
 Neither source builds an index: a query takes a few requests, or one pass over the file.
 """
-
-from balsad.balsadm.history.changes import Difference, differences
-from balsad.balsadm.history.file import FileState
-from balsad.balsadm.history.live import LiveState
-from balsad.balsadm.history.state import State, Version, is_prefix
-
-__all__ = ["Difference", "FileState", "LiveState", "State", "Version", "differences", "is_prefix"]

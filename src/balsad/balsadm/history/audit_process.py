@@ -14,8 +14,9 @@ from contextlib import suppress
 from dataclasses import asdict
 
 from balsad.balsadm.base.interpreter import python_command
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.audit import AuditFilter, Entry, search
+from balsad.base.go.errors import reason
 
 _BYTES = ("key", "prefix")
 

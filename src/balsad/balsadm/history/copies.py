@@ -17,9 +17,10 @@ from datetime import datetime
 from typing import Any, BinaryIO, Final
 
 from balsad.balsadm.base.files import persist
-from balsad.balsadm.base.problem import USAGE, Problem, reason
+from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.history.state import Version
+from balsad.base.go.errors import reason
 from balsad.client.messages import KeyValue
 
 DIRECTORY: Final = "deleted"

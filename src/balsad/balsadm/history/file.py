@@ -20,12 +20,13 @@ from balsad.balsadm.history.data_dir import refuse_running
 from balsad.balsadm.history.snapshot_file import check_hash, opened_snapshot
 from balsad.balsadm.history.state import Deletion, Version, common_start, merge_deletions
 from balsad.base.wire import read_uvarint, uvarint
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_db
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.errors import StorageError
 from balsad.server.storage.schema import encode_revision
 
 T = TypeVar("T")

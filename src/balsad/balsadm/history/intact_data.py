@@ -19,15 +19,16 @@ from dataclasses import dataclass
 from balsad.balsadm.history.log_entries import append_entries
 from balsad.balsadm.history.salvage import restore_membership
 from balsad.balsadm.history.verifier import MEMBER_ERRORS, run_member
-from balsad.server.mvcc import Store
 from balsad.server.mvcc.history import change_count, changes_between
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.restore import trial_member
 from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScanDisk
 from balsad.server.offline.wal_scan import ScannedLog, scan_log
-from balsad.server.storage import DataDir, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
 
 
 class NotIntactError(Exception):

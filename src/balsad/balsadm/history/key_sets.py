@@ -22,7 +22,7 @@ from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 _ATTEMPTS: Final = 4
 """A compaction can overtake the revision that is being read."""

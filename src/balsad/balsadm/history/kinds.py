@@ -9,8 +9,9 @@ from typing import Any, Final
 from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.objects import ROOT, SHORT, below, directory_of, is_kind
 from balsad.balsadm.history.state import State
-from balsad.balsadm.k8s import UnreadableValueError, decode
+from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.fields import table
+from balsad.balsadm.k8s.values import decode
 from balsad.client import Client, prefix_end
 from balsad.client.messages import KeyValue
 

@@ -17,9 +17,11 @@ from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.proto.rpc_pb2 import TxnRequest
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import ConfChangeType, Entry, EntryType, HardState
-from balsad.server.storage import Wal, WalOptions, WalSnapshot
-from balsad.server.storage.wal import NO_SYNC, valid_snapshot_entries
-from balsad.server.v2store import is_request as is_v2_request
+from balsad.server.storage.wal.options import NO_SYNC, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import valid_snapshot_entries
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.v2store.requests import is_request as is_v2_request
 
 _NOT_OF_STORE: Final = frozenset(
     {"header", "ID", "v2", "authenticate", "cluster_version_set", "cluster_member_attr_set", "downgrade_info_set"}

@@ -11,7 +11,8 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS
 from balsad.balsadm.history.live import LiveState, first_revision
-from balsad.balsadm.k8s import UnreadableValueError, decode
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.values import decode
 from balsad.client import Client
 from balsad.client.messages import KeyValue
 

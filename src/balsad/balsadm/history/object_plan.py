@@ -17,8 +17,8 @@ from balsad.balsadm.history.object_order import Need, PlannedObject, find_strand
 from balsad.balsadm.history.objects import ROOT, below, likely_directory
 from balsad.balsadm.history.owner_kinds import Lookup, is_built_in, look_up_built_in, look_up_custom
 from balsad.balsadm.history.state import State
-from balsad.balsadm.k8s import find_stored
 from balsad.balsadm.k8s.links import Definition, Links, Owner, read_links
+from balsad.balsadm.k8s.stored import find_stored
 from balsad.client import Client
 from balsad.errors import PermissionDeniedError
 

@@ -23,7 +23,6 @@ from balsad.balsadm.history.key_writer import (
     KeyWriter,
     finish_all,
 )
-from balsad.balsadm.history.key_writer import Outcome as Outcome
 from balsad.balsadm.history.kinds import DEFINITIONS
 from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.object_layout import CLAIMS, EVENTS, VOLUMES

@@ -17,8 +17,10 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.history.state import State, Version
-from balsad.balsadm.k8s import UnreadableValueError, decode_metadata, read_stored
+from balsad.balsadm.k8s.compressed import UnreadableValueError
 from balsad.balsadm.k8s.fields import table
+from balsad.balsadm.k8s.stored import read_stored
+from balsad.balsadm.k8s.values import decode_metadata
 from balsad.client.messages import KeyValue
 
 ROOT: Final = "/registry"

@@ -42,10 +42,10 @@ from balsad.balsadm.base.problem import (
     UserWanted,
 )
 from balsad.balsadm.base.times import parse_past_time
-from balsad.balsadm.history import FileState, LiveState, State, Version
 from balsad.balsadm.history.data_dir import db_of_data_dir, log_ahead, member_dir, readable_part, refuse_running
+from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.kinds import DEFINITIONS
-from balsad.balsadm.history.live import first_revision
+from balsad.balsadm.history.live import LiveState, first_revision
 from balsad.balsadm.history.moments import is_unchanged, revisions_at
 from balsad.balsadm.history.reporting import record_delivery, record_request, report_choice, time_text
 from balsad.balsadm.history.segments import History, StoredChanges
@@ -61,7 +61,7 @@ from balsad.balsadm.history.sources import (
     snapshot_file,
     time_of_path,
 )
-from balsad.balsadm.history.state import Deletion, merge_deletions
+from balsad.balsadm.history.state import Deletion, State, Version, merge_deletions
 from balsad.balsadm.history.target_choice import report_target
 
 T = TypeVar("T")

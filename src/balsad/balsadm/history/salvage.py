@@ -38,7 +38,7 @@ from balsad.balsadm.history.salvage_check import (
 )
 from balsad.balsadm.history.verifier import MEMBER_ERRORS, run_member
 from balsad.balsadm.output.progress import stage
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view
@@ -46,9 +46,11 @@ from balsad.server.offline.db_salvage import DamagedDb, Hole, PartialCopy, open_
 from balsad.server.offline.restore import trial_member
 from balsad.server.offline.scan_disk import CopyOnWriteDisk, ScanDisk
 from balsad.server.offline.wal_scan import ScannedLog, scan_log
-from balsad.server.storage import Backend, DataDir, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from balsad.server.storage.bolt.meta import Meta, encode_meta
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
 
 WHOLE_LOG: Final = 1 << 64
 _MEMBERSHIP: Final = (schema.MEMBERS, schema.MEMBERS_REMOVED, schema.CLUSTER)

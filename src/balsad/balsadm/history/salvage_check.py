@@ -18,8 +18,8 @@ from balsad.server.proto.kv_pb2 import KeyValue
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.proto.rpc_pb2 import PutRequest
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
 from balsad.server.storage.bolt.page import LEAF, decode_leaf
+from balsad.server.storage.bolt.tree import View
 
 _INT64_MAX: Final = (1 << 63) - 1
 RowSummary: TypeAlias = "array[int]"

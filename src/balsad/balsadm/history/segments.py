@@ -13,7 +13,7 @@ from balsad.balsadm.backup.formats.segment import Moment, Segment, SegmentError,
 from balsad.balsadm.backup.formats.times import time_of_revision
 from balsad.balsadm.history.state import Deletion, Version
 from balsad.base.wire import uvarint
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 
 

@@ -28,10 +28,11 @@ from typing import IO, Any, Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import private_opener
-from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, extra_package, os_errors_as, reason
+from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, extra_package, os_errors_as
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.data_dir import db_of_data_dir
 from balsad.balsadm.output.progress import counted_file, stage
+from balsad.base.go.errors import reason
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 
 LAYERS_MAX: Final = 4

@@ -11,11 +11,11 @@ from collections import Counter, deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.paging import PAGE_KEYS_MAX, PrefixScan, is_too_large
 from balsad.balsadm.history.descent import Descent, Subtree, descend
 from balsad.balsadm.history.objects import kind_name
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 from balsad.client.encoding import decode
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import KeyValue

@@ -11,12 +11,15 @@ from balsad.balsadm.history.comparison import KeySet, pack_entry
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_tree import replay_tree
-from balsad.server.v2store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store, recover, save
 from balsad.server.v2store.node import Node
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import CLUSTER_NAMESPACE, KEYS_NAMESPACE, Store
 
 
 @dataclass(frozen=True, slots=True)

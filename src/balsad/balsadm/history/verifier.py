@@ -19,17 +19,17 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.base.state_dir import is_scratch_file, scratch_dir
 from balsad.balsadm.output.progress import stage
+from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import RequestError
-from balsad.server.config import StartError
-from balsad.server.mvcc import Store
+from balsad.server.config.server_config import StartError
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import trial_member
 from balsad.server.offline.scan_disk import CopyOnWriteDisk
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 
 MEMBER_ERRORS: Final = (OpsError, StorageError, StartError, RequestError, ValueError)
 """How restoring or starting an embedded member fails on invalid data."""

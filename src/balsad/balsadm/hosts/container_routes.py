@@ -16,10 +16,11 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.containers import own_addresses, shares_namespace
 from balsad.balsadm.hosts.local_clusters import InstalledMember, find_installed, listen_addresses
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.servers import EtcdServer
 
 _CONNECT_S: Final = 0.5

@@ -12,16 +12,17 @@ from balsad.balsadm.base.disk_space import RESERVE_BYTES, check_space, require_s
 from balsad.balsadm.base.files import create_private, make_private_directory
 from balsad.balsadm.base.problem import REFUSED, DiskTooFull, Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.host_script import archive_name, write_script
 from balsad.balsadm.hosts.last_segment import fetching_last_segment
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.mounts import require_mounted
-from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, ArchiveBroken, machine_of
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.output.progress import Advance, stage
+from balsad.base.go.sizes import humanize_bytes
 
 _SCRIPT: Final = load_script(__name__, "data_transfer.sh")
 

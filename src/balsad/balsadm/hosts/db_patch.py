@@ -32,7 +32,7 @@ from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, machine_of
 from balsad.balsadm.output.progress import stage
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.scan_disk import CopyOnWriteDisk
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 DD_BYTES: Final = 4096
 """The block size in `patch_db` of staging.sh. A page must be a whole number of them."""

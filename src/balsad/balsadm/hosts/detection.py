@@ -9,10 +9,11 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.member_records import Membership
 from balsad.balsadm.hosts.distributions import read_distribution
-from balsad.balsadm.hosts.model.host import POD_PREFIX, MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import POD_PREFIX, MemberHost, hostname_of
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.processes import Process, process_questions, read_processes
 from balsad.balsadm.hosts.supervisors.commands import CommandSupervisor

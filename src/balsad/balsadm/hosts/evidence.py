@@ -23,7 +23,8 @@ from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.base.wire import WireError
-from balsad.server.storage.wal import decode_metadata, record
+from balsad.server.storage.wal import record
+from balsad.server.storage.wal.record import decode_metadata
 
 _SCRIPT: Final = load_script(__name__, "evidence.sh")
 

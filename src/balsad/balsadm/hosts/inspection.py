@@ -12,6 +12,7 @@ from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -23,14 +24,14 @@ from balsad.balsadm.hosts.evidence import (
     confirm_directories,
     member_id_in_wal,
 )
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task, recognize
 from balsad.balsadm.hosts.model.release import Release, release_of_image
 from balsad.balsadm.hosts.model.servers import EtcdServer, HostSurvey
 from balsad.balsadm.hosts.programs import release_of_process
-from balsad.balsadm.hosts.survey_cache import surveying_once as surveying_once
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 
 _DEFAULT_PEER_PORT: Final = 2380

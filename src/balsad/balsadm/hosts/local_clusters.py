@@ -13,10 +13,11 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.containers import shares_namespace
 from balsad.balsadm.hosts.detection import survey_host
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.servers import EtcdServer
 
 DEFAULT_LISTEN_URLS: Final = {

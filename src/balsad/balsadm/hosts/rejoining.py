@@ -9,13 +9,15 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.hosts.detection import supervisor_of
-from balsad.balsadm.hosts.model.host import MemberHost, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.settings import Changes
-from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import load_script
 

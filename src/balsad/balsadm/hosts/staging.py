@@ -26,7 +26,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.directories import PATHS
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, HostFailed, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, machine_of, on_all
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.output.progress import stage
 from balsad.base.checksum import crc32c

@@ -11,11 +11,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.connection import Connection, Detected, make_client
 from balsad.balsadm.cluster.identity import Occupant, identify
 from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, likely_client_urls
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.survey.member_search.callers import find_callers
 from balsad.client.loops import SmallLoop
 from balsad.ctl.console import Console

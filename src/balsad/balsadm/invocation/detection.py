@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
@@ -34,7 +35,7 @@ from balsad.balsadm.hosts.local_clusters import (
     loopback_endpoints,
     port_conflicts,
 )
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installers import find_local_distribution
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.retirement import read_local_records
@@ -138,7 +139,7 @@ def _start_obstacle(server: EtcdServer) -> Problem | None:
 
 def _stored_members(server: EtcdServer) -> tuple[KnownMember, ...]:
     """The member list of its database; empty if that cannot be read."""
-    from balsad.balsadm.survey.member_files.positions import read_stored_members
+    from balsad.balsadm.survey.member_files.member_list import read_stored_members
 
     return read_stored_members(server.data_dir)
 

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import asdict, dataclass
 from functools import partial
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from balsad.balsadm.base.journal import refuse_second
 from balsad.balsadm.base.state_dir import state_dir
@@ -26,6 +26,9 @@ from balsad.balsadm.survey.logs.member_log import MemberDiagnosis, describe_diag
 
 ClaimFactory: TypeAlias = Callable[[Context, str, Sequence[Owner]], TargetClaim]
 """Makes the claim that suspends the guards. See `Runner.make_claim`."""
+
+_FLAG_NAMES_IN_JOURNALS: Final = {"cluster create": {"release": "from"}}
+"""The journal format stores these flags under another name. A command resumes a journal only if the flags match."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +58,8 @@ class Launcher:
         given = context.own_flags
         context.output.retry_command = context.repeated()
         decisive = (context.flags.flags[name] for name in given if name not in ("dry-run", "timeout", "observe"))
-        # Journals keep a flag's first name, so that the command resumes the operation under any alias of the flag.
-        values = {flag.former_name or flag.name: context.requested[flag.name] for flag in decisive}
+        stored_names = _FLAG_NAMES_IN_JOURNALS.get(context.name, {})
+        values = {stored_names.get(flag.name, flag.name): context.requested[flag.name] for flag in decisive}
         return Runner(
             session=context.session,
             output=context.output,

@@ -11,7 +11,8 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, connection_of_cluster, with_flags
 from balsad.balsadm.cluster.member_records import Membership
-from balsad.balsadm.cluster.members import reach, serves
+from balsad.balsadm.cluster.members import serves
+from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.cluster.session import KUBERNETES_FLAGS
 from balsad.balsadm.config.cluster_file import KnownCluster
 from balsad.balsadm.hosts.supervisors.statefulset import credentials

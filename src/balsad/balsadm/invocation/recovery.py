@@ -45,7 +45,8 @@ from balsad.balsadm.operations.rebuild.refusals.quorum import HasQuorum
 from balsad.balsadm.operations.recover.start_members import disabled_at_boot, start_members
 from balsad.balsadm.operations.settling import files_given_up, settle_after_rebuild, settle_declined
 from balsad.balsadm.output.report import NextStep, Report
-from balsad.balsadm.survey.cluster_survey import Depth, take_survey
+from balsad.balsadm.survey.cluster_survey import take_survey
+from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.copies import DataCopy

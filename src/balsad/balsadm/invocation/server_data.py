@@ -12,7 +12,8 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.inspection import inspect_installation
-from balsad.balsadm.survey.cluster_survey import Depth, Sources, take_survey
+from balsad.balsadm.survey.cluster_survey import take_survey
+from balsad.balsadm.survey.inputs import Depth, Sources
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.client.messages import Member
 from balsad.errors import RequestError

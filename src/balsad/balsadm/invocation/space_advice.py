@@ -13,7 +13,6 @@ from balsad.balsadm.base.next_command import (
 )
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import UnreachableError
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.members import MemberStatus
@@ -32,6 +31,7 @@ from balsad.balsadm.output.printer import Output
 from balsad.balsadm.output.report import NextStep, Report, Table
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, list_members
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 
 _SHARES_SHOWN: Final = 5
 _FULL_SHARE: Final = 0.9

@@ -12,22 +12,3 @@
 Values are never written back from what was decoded: another order of fields, or a field of a later release, would be
 lost on the way.
 """
-
-from balsad.balsadm.k8s.compressed import UnreadableValueError
-from balsad.balsadm.k8s.finalizers import finalizers_of, without_finalizers
-from balsad.balsadm.k8s.stored import How, Stored, find_stored, read_stored
-from balsad.balsadm.k8s.values import decode, decode_metadata
-from balsad.balsadm.k8s.yaml_text import to_yaml
-
-__all__ = [
-    "How",
-    "Stored",
-    "UnreadableValueError",
-    "decode",
-    "decode_metadata",
-    "finalizers_of",
-    "find_stored",
-    "read_stored",
-    "to_yaml",
-    "without_finalizers",
-]

@@ -10,23 +10,17 @@ from typing import Any, Final
 
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, PrefixScan, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history import LiveState, State
 from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
-from balsad.balsadm.history.live import CALL_S
+from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.objects import (
     Object,
     is_kind,
 )
-from balsad.balsadm.k8s import (
-    How,
-    UnreadableValueError,
-    decode,
-    decode_metadata,
-    finalizers_of,
-    find_stored,
-    read_stored,
-    without_finalizers,
-)
+from balsad.balsadm.history.state import State
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.finalizers import finalizers_of, without_finalizers
+from balsad.balsadm.k8s.stored import How, find_stored, read_stored
+from balsad.balsadm.k8s.values import decode, decode_metadata
 from balsad.client import delete_request, put_request
 from balsad.client.messages import DeleteRangeRequest, KeyValue, PutRequest
 

@@ -18,7 +18,8 @@ from balsad.balsadm.history.live import CALL_S
 from balsad.balsadm.history.object_layout import CLAIMS, VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_plan import ObjectPlan
 from balsad.balsadm.history.objects import is_being_deleted
-from balsad.balsadm.k8s import UnreadableValueError, decode
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.values import decode
 from balsad.client import Client
 from balsad.errors import PermissionDeniedError
 

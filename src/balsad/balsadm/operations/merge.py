@@ -12,12 +12,12 @@ from balsad.balsadm.base.next_command import Advice
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster.paging import FIRST_PAGE_KEYS, PAGE_KEYS_MAX, next_page_keys
 from balsad.balsadm.cluster.session import ClusterSession
-from balsad.balsadm.history import Difference, LiveState
+from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.comparison import Comparison, KeySet, compare, pack_entry
 from balsad.balsadm.history.deletion_log import DeletionLog
 from balsad.balsadm.history.key_sets import read_file_keys, read_lease_ids, read_live_keys
 from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
-from balsad.balsadm.history.live import CALL_S
+from balsad.balsadm.history.live import CALL_S, LiveState
 from balsad.balsadm.history.merge import plan_merge
 from balsad.balsadm.history.merge_marker import MARKER_TTL_S, marker_id
 from balsad.balsadm.history.object_layout import ObjectLayout

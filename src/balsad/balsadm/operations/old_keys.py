@@ -24,13 +24,13 @@ from functools import partial
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.history import Difference, LiveState
 from balsad.balsadm.history.bulk_deletions import deleted_in_bulk
+from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import TXN_BYTES, KeyWrite, KeyWriter, batches
 from balsad.balsadm.history.lease_check import LeaseCheck
 from balsad.balsadm.history.lease_rule import Holder, age_since
-from balsad.balsadm.history.live import TXN_OPS
+from balsad.balsadm.history.live import TXN_OPS, LiveState
 from balsad.balsadm.history.object_layout import VOLUMES, ObjectLayout
 from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout

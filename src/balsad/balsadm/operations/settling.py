@@ -16,7 +16,7 @@ from balsad.balsadm.history.data_dir import data_dir_of
 from balsad.balsadm.hosts.data_origin import SettledRecord, write_record
 from balsad.balsadm.hosts.retirement import read_records
 from balsad.balsadm.hosts.transport.machine import DISK_WORK_S, visiting
-from balsad.balsadm.survey.cluster_survey import Depth, Sources, survey_members
+from balsad.balsadm.survey.cluster_survey import survey_members
 from balsad.balsadm.survey.copies.backups import stored_timelines
 from balsad.balsadm.survey.copies.choices import LocalChoice, read_choice, write_choice
 from balsad.balsadm.survey.copies.current import Current
@@ -25,6 +25,7 @@ from balsad.balsadm.survey.copies.reading import ReadCopy, read_keys
 from balsad.balsadm.survey.copies.screen import Screening, has_last_write
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.host_visits.examiner import Visit
+from balsad.balsadm.survey.inputs import Depth, Sources
 from balsad.balsadm.survey.judgement import is_earlier_state
 from balsad.balsadm.survey.member_files.histories import Match
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_in_file

@@ -250,10 +250,6 @@ class Output:
         """Print a line of the result. With `-w json` nothing is printed, because `result` has the same content."""
         self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))))
 
-    def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
-        """`say`, in colour on a terminal. Only released programs call this."""
-        self.line("\n".join(self.renderer.prose(self.text(text_id, **facts))), color)
-
     def line(self, text: str = "", color: Color | None = None) -> None:
         """Print text that needs no translation, such as a value. It is escaped but not redacted."""
         if self.format != "json":
@@ -300,15 +296,6 @@ class Output:
         """Print a question on standard error. The caller reads the answer."""
         self.make_room()
         self.console.write_error("\n".join(self._error_renderer.prose(self.text(text_id, **facts))) + " ")
-
-    @contextmanager
-    def muted_text(self) -> Iterator[None]:
-        """Add findings only to the JSON object. Only released programs call this."""
-        output_format, self.format = self.format, "json"
-        try:
-            yield
-        finally:
-            self.format = output_format
 
     @contextmanager
     def muted(self) -> Iterator[None]:
@@ -548,9 +535,6 @@ class RecordingOutput(Output):
 
     def say(self, text_id: str, /, **facts: object) -> None:
         self.messages.append(Note(text_id, facts))
-
-    def say_in(self, color: Color, text_id: str, /, **facts: object) -> None:
-        self.say(text_id, **facts)
 
     def note(self, text_id: str, /, **facts: object) -> None:
         self.notes.append(Note(text_id, facts))

@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import IO, Any, Final, Protocol, TypeAlias
 
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Texts
+from balsad.base.go.sizes import humanize_bytes
 
 _FIRST_S: Final = 1.0
 """A transfer that ends sooner shows nothing."""

@@ -13,12 +13,12 @@ from typing import Final
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.performance.loads import OTHER, Loads, dominant, parent_client, parent_prefix
 from balsad.balsadm.performance.samples import SLOW_PROBE_S, ClusterSample, Latency, MemberSample
 from balsad.balsadm.performance.shortages import describe_client, find_shortages, may_be_throttled
 from balsad.balsadm.performance.traffic import Traffic, total_traffic
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 from balsad.base.load import Load
 
 ROUND_TRIP_S_MAX: Final = 0.1

@@ -17,11 +17,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.diagnostics import file_system_type, has_gnu_dd, time_syncs
 from balsad.balsadm.hosts.directories import free_bytes
 from balsad.balsadm.hosts.files import is_directory
 from balsad.balsadm.hosts.transport.machine import Machine
+from balsad.base.go.sizes import humanize_bytes
 from balsad.server.env.portable import reserve, sync_data
 
 BLOCK_BYTES: Final = 2300

@@ -23,7 +23,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import DATA_DIRS
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostSkipped, HostUnreachable, SshMissing, machine_of
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable, SshMissing
+from balsad.balsadm.hosts.transport.machine import HostSkipped, machine_of
 from balsad.balsadm.hosts.transport.ssh import without_prompts
 from balsad.balsadm.hosts.usage import UsageQuery, UsageReport, fetch_page, find_embedded_server, read_usage
 from balsad.balsadm.performance.slow_log import LINE_PATTERN, PERIOD_S, SlowLog

@@ -30,7 +30,8 @@ from balsad.balsadm.performance.usage_monitor import UsageMonitor
 from balsad.balsadm.texts import Texts
 from balsad.base.load import LOAD_METHOD, Load
 from balsad.client.client import Client
-from balsad.client.codec import BYTES, Message, field
+from balsad.client.codec import Message, field
+from balsad.client.encoding import BYTES
 from balsad.client.loops import sleep
 from balsad.errors import RequestError
 

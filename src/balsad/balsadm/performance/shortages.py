@@ -11,11 +11,11 @@ from typing import Final
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.model.usage import VOLUME_PARTS, HostUsage, Volume
 from balsad.balsadm.performance import loads
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.traffic import Traffic, ranked_addresses, total_traffic
+from balsad.base.go.sizes import humanize_bytes
 
 SHORTAGES: Final = ("cpu-short", "memory-short", "volume-short", "frequent-logins", "many-connections")
 

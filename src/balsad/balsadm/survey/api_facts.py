@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from balsad.balsadm.base.journal import CHANGED_MEMBERS, Journal, unfinished
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_root
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -36,6 +36,7 @@ from balsad.balsadm.survey.readings.cluster import (
     Unread,
     members_of,
 )
+from balsad.base.go.errors import reason
 
 
 def initial_facts(sources: Sources) -> Facts:

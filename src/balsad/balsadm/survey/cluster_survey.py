@@ -25,11 +25,7 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.survey.api_facts import facts_from_probes, initial_facts
 from balsad.balsadm.survey.first_contact import blocking_refusal, may_find_members_elsewhere, probe_endpoints
-from balsad.balsadm.survey.inputs import Depth as Depth
-from balsad.balsadm.survey.inputs import PlainSources as PlainSources
-from balsad.balsadm.survey.inputs import Sources as Sources
-from balsad.balsadm.survey.inputs import has_backups as has_backups
-from balsad.balsadm.survey.inputs import visiting_hosts as visiting_hosts
+from balsad.balsadm.survey.inputs import Depth, Sources, visiting_hosts
 from balsad.balsadm.survey.member_search.silent_cluster import find_members, probe_known
 from balsad.balsadm.survey.readings.cluster import (
     Facts,

@@ -12,12 +12,3 @@
 
 Pages work without the script. The URL holds their whole state: tree level, time and format.
 """
-
-from balsad.balsadm.ui.site import Site
-from balsad.balsadm.ui.visit import Checked, DataSource, Finding, Kept, Opened
-from balsad.balsadm.ui.visitor import Visitor
-from balsad.balsadm.ui.words import Words
-
-Desk = DataSource  # An alias, for compatibility.
-
-__all__ = ["Checked", "DataSource", "Desk", "Finding", "Kept", "Opened", "Site", "Visitor", "Words"]

@@ -20,7 +20,7 @@ from balsad.balsadm.ui.visitor import Visitor
 from balsad.server.config.urls import is_loopback
 
 if TYPE_CHECKING:
-    from balsad.server.transport import HttpRequest
+    from balsad.server.transport.http import HttpRequest
 
 LIFETIME_S: Final = 12 * 3600.0
 SESSIONS_MAX: Final = 1000

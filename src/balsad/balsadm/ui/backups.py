@@ -8,12 +8,12 @@ from datetime import UTC, date, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from balsad.balsadm.backup.catalog.archive import Backup
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.axes import TimeAxis
 from balsad.balsadm.ui.layout import day_and_time, grouped, notice, sub, table, titled
 from balsad.balsadm.ui.markup import Child, Markup, join, link, tag
 from balsad.balsadm.ui.visit import SOON_S, Page, Visit
+from balsad.base.go.sizes import humanize_bytes
 
 if TYPE_CHECKING:
     from balsad.balsadm.backup.catalog.chain import Span

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history import differences
+from balsad.balsadm.history.changes import differences
 from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange
 from balsad.balsadm.ui.layout import clock, day_and_time, grouped, notice, prefix_field, sub, table, time_field, titled
 from balsad.balsadm.ui.listing import present

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from balsad.balsadm.base.sizes import humanize_bytes
+from balsad.balsadm.performance.points import Point
 from balsad.balsadm.performance.samples import INTERVAL_S
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.axes import TimeAxis, round_up
 from balsad.balsadm.ui.layout import choice, day_and_time, grouped, notice, sub, titled
 from balsad.balsadm.ui.markup import Markup, link, tag
-from balsad.balsadm.ui.samples import Sample
 from balsad.balsadm.ui.visit import Page, Visit
+from balsad.base.go.sizes import humanize_bytes
 
 PERIOD_MIN_S: Final = 600.0
 PERIODS: Final = {"hour": (3600.0, INTERVAL_S), "day": (86400.0, 300.0), "week": (7 * 86400.0, 1800.0)}
@@ -27,7 +27,7 @@ HEIGHT: Final = 120
 COLORS: Final = 5
 """The number of line colors in the style sheet."""
 
-Point = tuple[float, float]
+Coordinate = tuple[float, float]
 """A time and a value."""
 
 
@@ -36,7 +36,7 @@ class Chart:
     """A chart of one number of the samples. `unit`: rate, time, size, number or count; a count is added up."""
 
     name: str
-    read: Callable[[Sample], float | None]
+    read: Callable[[Point], float | None]
     unit: str
 
 
@@ -60,7 +60,7 @@ async def page(visit: Visit) -> Page:
     texts, now = visit.texts, time.time()
     title = texts("ui.tab.charts")
     period, links = "hour", None
-    samples: Mapping[str, Sequence[Sample]] = {name: list(ring) for name, ring in visit.samples.items() if ring}
+    samples: Mapping[str, Sequence[Point]] = {name: list(ring) for name, ring in visit.samples.items() if ring}
     if visit.recorded is not None:
         period = next((name for name in PERIODS if name == visit.query.text("period")), period)
         options = [(texts(f"ui.charts.{name}"), link("/charts", period=name), name == period) for name in PERIODS]
@@ -87,7 +87,7 @@ async def page(visit: Visit) -> Page:
     )
 
 
-def _legend(texts: Texts, samples: Mapping[str, Sequence[Sample]], stale_before: float) -> Markup:
+def _legend(texts: Texts, samples: Mapping[str, Sequence[Point]], stale_before: float) -> Markup:
     entries = []
     for number, (name, ring) in enumerate(samples.items()):
         label = name
@@ -99,7 +99,7 @@ def _legend(texts: Texts, samples: Mapping[str, Sequence[Sample]], stale_before:
     return tag("ul", entries, class_="legend")
 
 
-def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis, chart: Chart, gap_s: float) -> Markup:
+def _chart(texts: Texts, samples: Mapping[str, Sequence[Point]], axis: TimeAxis, chart: Chart, gap_s: float) -> Markup:
     runs = [_runs(ring, chart, axis, gap_s) for ring in samples.values()]
     points = [[point for run in member for point in run] for member in runs]
     peak = max((value for member in points for _, value in member), default=0.0)
@@ -129,9 +129,9 @@ def _chart(texts: Texts, samples: Mapping[str, Sequence[Sample]], axis: TimeAxis
     )
 
 
-def _runs(ring: Sequence[Sample], chart: Chart, axis: TimeAxis, gap_s: float) -> list[list[Point]]:
+def _runs(ring: Sequence[Point], chart: Chart, axis: TimeAxis, gap_s: float) -> list[list[Coordinate]]:
     """The points of one member, split wherever a sample or a value is missing."""
-    runs: list[list[Point]] = [[]]
+    runs: list[list[Coordinate]] = [[]]
     for sample in ring:
         value = chart.read(sample)
         if value is None or (runs[-1] and sample.taken - runs[-1][-1][0] > gap_s):
@@ -158,7 +158,7 @@ def written(value: float | None, unit: str) -> str:
 # ---- the drawing, in SVG
 
 
-def _drawing(runs: Sequence[Sequence[Sequence[Point]]], label: str, axis: TimeAxis, top: float) -> Markup:
+def _drawing(runs: Sequence[Sequence[Sequence[Coordinate]]], label: str, axis: TimeAxis, top: float) -> Markup:
     """The lines of all members; `top` is the value at the upper edge."""
     grid = [tag("line", x1=0, x2=WIDTH, y1=y, y2=y) for y in (0, HEIGHT // 2, HEIGHT)]
     lines = [
@@ -171,7 +171,7 @@ def _drawing(runs: Sequence[Sequence[Sequence[Point]]], label: str, axis: TimeAx
     )
 
 
-def _line(run: Sequence[Point], axis: TimeAxis, top: float, *, is_filled: bool) -> list[Markup]:
+def _line(run: Sequence[Coordinate], axis: TimeAxis, top: float, *, is_filled: bool) -> list[Markup]:
     points = [(WIDTH * axis.position(taken), HEIGHT * (1 - value / top)) for taken, value in run]
     if len(points) == 1:  # A single point would be invisible.
         points.insert(0, (points[0][0] - 2, points[0][1]))

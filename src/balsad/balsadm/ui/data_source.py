@@ -27,18 +27,20 @@ from balsad.balsadm.cluster.raft_traffic import in_doubt, refine_verdicts
 from balsad.balsadm.doctor.health import examine
 from balsad.balsadm.guard.action_log import recent_entries
 from balsad.balsadm.guard.messages import entry_lines
-from balsad.balsadm.history import FileState, LiveState, Version
+from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.points import BACKUP, FILE, state_in, time_of_stored, with_stored
+from balsad.balsadm.history.state import Version
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.performance.points import Point, points_of
 from balsad.balsadm.performance.sampler import Sampler
 from balsad.balsadm.performance.samples import INTERVAL_S
 from balsad.balsadm.performance.store import open_store, store_path
 from balsad.balsadm.texts import Note, Texts
-from balsad.balsadm.ui import Checked, Kept, Opened
 from balsad.balsadm.ui.feed import KeyChange
 from balsad.balsadm.ui.samples import SAMPLES
 from balsad.balsadm.ui.stored_changes import latest_changes
+from balsad.balsadm.ui.visit import Checked, Kept, Opened
 from balsad.client import Client
 
 T = TypeVar("T")
@@ -190,7 +192,7 @@ class _SlowResult(Generic[T]):
 
 
 class ClusterDataSource(Past):
-    """A `balsad.balsadm.ui.DataSource`."""
+    """A `visit.DataSource`."""
 
     def __init__(self, context: Context, client: Client) -> None:
         super().__init__(context, client)

@@ -7,9 +7,9 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.history import LiveState
 from balsad.balsadm.history.key_writer import KeyWrite
-from balsad.balsadm.k8s import How, find_stored
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.k8s.stored import How, find_stored
 from balsad.balsadm.ui.layout import key_head, notice
 from balsad.balsadm.ui.markup import Markup, hidden, join, plain, tag
 from balsad.balsadm.ui.rollback import show

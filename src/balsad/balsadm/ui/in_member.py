@@ -24,11 +24,12 @@ from balsad.base.tls.client import client_context
 from balsad.client import Client
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.api.loopback import Loopback, LoopbackChannel
-from balsad.server.auth import AuthStore, Identity
-from balsad.server.config import ServerConfig
+from balsad.server.auth.identity import Identity
+from balsad.server.auth.store import AuthStore
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.config.urls import is_loopback
-from balsad.server.observe import Metrics
-from balsad.server.transport import RpcServer
+from balsad.server.observe.metrics import Metrics
+from balsad.server.transport.rpc_server import RpcServer
 
 TABS: Final = ("overview", "keys", "changes", "charts")
 INSIDE: Final = ReadRate(250, rest=3.0)

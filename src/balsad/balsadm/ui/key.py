@@ -10,8 +10,8 @@ from urllib.parse import quote_from_bytes
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.history import LiveState, State, Version
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.ui.edit import is_editable
 from balsad.balsadm.ui.layout import (
     choice,
@@ -30,6 +30,7 @@ from balsad.balsadm.ui.permitted import permitted
 from balsad.balsadm.ui.unconfirmed import unconfirmed_page
 from balsad.balsadm.ui.values import FORMS, block, difference, forms_of, reformatting
 from balsad.balsadm.ui.visit import Opened, Page, Visit
+from balsad.base.go.sizes import humanize_bytes
 from balsad.client.messages import KeyValue
 from balsad.errors import PermissionDeniedError, RequestError
 

@@ -7,14 +7,14 @@ import time
 from collections.abc import Sequence
 from typing import Final
 
-from balsad.balsadm.base.sizes import humanize_bytes
-from balsad.balsadm.history import LiveState
+from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.ui.layout import crumbs, grouped, notice, past, prefix_field, sub, table, time_field
 from balsad.balsadm.ui.listing import Entry, Listing
 from balsad.balsadm.ui.markup import Child, Markup, join, key_text, link, plain, tag
 from balsad.balsadm.ui.permitted import permitted
 from balsad.balsadm.ui.unconfirmed import unconfirmed_page
 from balsad.balsadm.ui.visit import SOON_S, Opened, Page, Visit
+from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import PermissionDeniedError, RequestError
 
 OLD_S: Final = 5

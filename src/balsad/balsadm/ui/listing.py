@@ -20,7 +20,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from balsad.balsadm.history import LiveState, State
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.state import State
 from balsad.client import Client, prefix_end
 
 IDLE_S: Final = 60.0

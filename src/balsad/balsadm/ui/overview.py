@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 from typing import Final
 
 from balsad.balsadm.base.problem import NoResponse, Problem, Unreachable
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus, alarms, cluster_status, probe_cluster
 from balsad.balsadm.cluster.verdict import ClusterState, Health
@@ -21,6 +20,7 @@ from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.layout import card, clock, day_and_time, finding_items, findings, grouped, notice, sub, table
 from balsad.balsadm.ui.markup import Child, Markup, join, sentence, tag
 from balsad.balsadm.ui.visit import SOON_S, Checked, Page, Visit
+from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import PermissionDeniedError, RequestError
 
 CALL_S: Final = 3.0

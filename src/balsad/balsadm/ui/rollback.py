@@ -14,9 +14,10 @@ from balsad.balsadm.base.problem import REFUSED, NoRoom, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.call_problem import problem_of_call
 from balsad.balsadm.cluster.members import MemberStatus
-from balsad.balsadm.history import Difference, LiveState
+from balsad.balsadm.history.changes import Difference
 from balsad.balsadm.history.key_groups import name_keys
 from balsad.balsadm.history.key_writer import KeyWrite, KeyWriter
+from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.objects import before_deletion, is_being_deleted
 from balsad.balsadm.history.verified_state import VerifiedState, verified
 from balsad.balsadm.operations.old_keys import OldKeys, WriteOptions, stranded_findings

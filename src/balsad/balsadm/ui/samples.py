@@ -13,10 +13,9 @@ from balsad.balsadm.performance.readings import MemberSeries, Reading
 from balsad.balsadm.performance.samples import INTERVAL_S
 
 if TYPE_CHECKING:
-    from balsad.server.observe import Metrics
+    from balsad.server.observe.metrics import Metrics
 
 SAMPLES: Final = 360
-Sample = Point  # An alias, for compatibility.
 
 
 class Samples:

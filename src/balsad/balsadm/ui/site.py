@@ -19,13 +19,12 @@ from balsad.balsadm.ui.markup import Query, join, sentence, tag
 from balsad.balsadm.ui.unconfirmed import may_lack_quorum
 from balsad.balsadm.ui.visit import AuditLog, DataSource, Page, Visit
 from balsad.balsadm.ui.visitor import Visitor
-from balsad.balsadm.ui.words import SuppliedTexts, Words
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
-    from balsad.balsadm.ui.samples import Sample
+    from balsad.balsadm.performance.points import Point
     from balsad.balsadm.ui.visit import Recorded
-    from balsad.server.transport import HttpRequest, HttpResponder
+    from balsad.server.transport.http import HttpRequest, HttpResponder
 
 _log = logging.getLogger(__name__)
 
@@ -41,7 +40,6 @@ PAGES: Final = {
     "/alive": "overview:alive",
     "/edit": "edit",
     "/charts": "charts",
-    "/member": "charts",
     "/audit": "audit",
 }
 """By path, the module whose `page(visit)` makes it, or MODULE:FUNCTION. Each is imported with its first visit."""
@@ -75,25 +73,19 @@ class Site:
         log_in: Callable[[str, str], Awaitable[Visitor | None]] | None = None,
         source: DataSource | None = None,
         may_change: bool = False,
-        samples: Mapping[str, Sequence[Sample]] | None = None,
+        samples: Mapping[str, Sequence[Point]] | None = None,
         recorded: Recorded | None = None,
         audit: AuditLog | None = None,
         has_valid_login: Callable[[Visitor], Awaitable[bool]] = Visitor.has_valid_login,
-        desk: DataSource | None = None,
-        is_welcome: Callable[[Visitor], bool] = lambda _: True,
-        words: Callable[[HttpRequest], Words] | None = None,
     ) -> None:
-        """`has_valid_login` and `is_welcome` are called before every page; the session ends if either returns False.
+        """`has_valid_login` is called before every page; the session ends if it returns False.
 
         Without `language`, each visitor gets the browser's language, or `other_language` if that is not supported.
-        `words` returns the texts for a request, in place of the built-in ones.
-        `desk` is an alias of `source`.
         """
         self.title = title
         self.may_change = may_change
         self.token = Token()
         self.on_token_used: Callable[[], None] = lambda: None
-        self._words = words
         self._language = language
         self._other_language = other_language
         self._sessions = Sessions(cookie)
@@ -103,17 +95,14 @@ class Site:
         self._audit = audit
         there = samples if isinstance(samples, Mapping) else {}
         self._visit = partial(
-            Visit, title=title, source=source or desk, tabs=tabs, samples=there, recorded=recorded, audit=audit
+            Visit, title=title, source=source, tabs=tabs, samples=there, recorded=recorded, audit=audit
         )
         self._has_valid_login = has_valid_login
-        self._is_welcome = is_welcome
         self._tasks: set[asyncio.Task[None]] = set()
 
     def handle(self, request: HttpRequest, responder: HttpResponder) -> None:
         accepted = accepted_language(request.headers.get("accept-language", ""))
         texts = _texts(self._language or accepted or self._other_language)
-        if self._words is not None:
-            texts = SuppliedTexts(self._words(request))
         if not is_own_name(request):
             responder.respond(421, TEXT, f"{texts('ui.other-host')}\n".encode())
         elif not is_own_origin(request):
@@ -148,7 +137,7 @@ class Site:
         visitor: Visitor | None = None
         try:
             visitor = self._sessions.find(request)
-            if visitor is not None and not (self._is_welcome(visitor) and await self._has_valid_login(visitor)):
+            if visitor is not None and not await self._has_valid_login(visitor):
                 self._sessions.close(request)
                 visitor.leave()
                 await visitor.client.close()

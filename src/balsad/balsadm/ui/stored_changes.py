@@ -14,7 +14,7 @@ from balsad.balsadm.history.points import search_segments
 from balsad.balsadm.history.segments import StoredChanges
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.ui.feed import EVENTS_KEPT, KeyChange, change_kind
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 
 SEARCH_S: Final = 2.0

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 
-from balsad.balsadm.history import Version
 from balsad.balsadm.history.live import PAGE_KEYS
+from balsad.balsadm.history.state import Version
 from balsad.balsadm.ui.layout import notice
 from balsad.balsadm.ui.listing import RESPONSE_S
 from balsad.balsadm.ui.markup import join

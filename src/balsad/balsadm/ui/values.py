@@ -8,7 +8,10 @@ from collections.abc import Iterator
 from difflib import unified_diff
 from typing import Final
 
-from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.stored import How, find_stored
+from balsad.balsadm.k8s.values import decode
+from balsad.balsadm.k8s.yaml_text import to_yaml
 from balsad.balsadm.ui.markup import Markup, shown, tag
 
 SHOWN_MAX: Final = 256 << 10

@@ -8,10 +8,9 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history import State, Version
+from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.texts import Note, Texts
 from balsad.balsadm.ui.markup import Markup, Query
-from balsad.balsadm.ui.words import LiteralNote
 from balsad.client import Client
 
 if TYPE_CHECKING:
@@ -19,8 +18,8 @@ if TYPE_CHECKING:
     from balsad.balsadm.backup.protection.health import TimelineSummary
     from balsad.balsadm.cluster.members import MemberStatus
     from balsad.balsadm.history.audit import AuditFilter
+    from balsad.balsadm.performance.points import Point
     from balsad.balsadm.ui.feed import KeyChange
-    from balsad.balsadm.ui.samples import Sample
     from balsad.balsadm.ui.visitor import Visitor
 
 Finding = Mapping[str, Any]
@@ -38,14 +37,6 @@ class Opened:
     state: State
     notes: Sequence[Note] = ()
     when: str = ""
-    note: str = field(default="", kw_only=True)
-    """The notes as one text. A text given here, or in place of `notes`, is shown as it is."""
-
-    def __post_init__(self) -> None:
-        notes: Sequence[Note] | str = self.notes or self.note
-        if isinstance(notes, str):
-            object.__setattr__(self, "notes", (LiteralNote(notes, {}),) if notes else ())
-        object.__setattr__(self, "note", " ".join(note.written(Texts("en")) for note in self.notes))
 
     def at(self, revision: int) -> str:
         """The parameter for another revision of the same source."""
@@ -108,7 +99,7 @@ class DataSource(Protocol):
 class Recorded(Protocol):
     """The guard's samples since a time, by member, with one point for each step. Raises Problem."""
 
-    async def __call__(self, start: float, step_s: float) -> Mapping[str, Sequence[Sample]]: ...
+    async def __call__(self, start: float, step_s: float) -> Mapping[str, Sequence[Point]]: ...
 
 
 class AuditLog(Protocol):
@@ -133,7 +124,7 @@ class Visit:
     source: DataSource | None = None
     may_change: bool = False
     tabs: Sequence[str] = ()
-    samples: Mapping[str, Sequence[Sample]] = field(default_factory=dict)
+    samples: Mapping[str, Sequence[Point]] = field(default_factory=dict)
     """The last hour of each member whose metrics are read, by its name."""
     audit: AuditLog | None = None
     recorded: Recorded | None = None

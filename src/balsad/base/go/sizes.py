@@ -7,7 +7,7 @@ from typing import Final
 _UNITS: Final = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
-def human_bytes(size: int) -> str:
+def humanize_bytes(size: int) -> str:
     if size < 10:
         return f"{size} B"
     unit = 0

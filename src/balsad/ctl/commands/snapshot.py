@@ -8,7 +8,7 @@ import time
 
 from balsad.base.go.durations import format_seconds
 from balsad.base.go.errors import reason
-from balsad.base.go.sizes import human_bytes
+from balsad.base.go.sizes import humanize_bytes
 from balsad.client.client import Client
 from balsad.client.errors import CallTimeoutError, RpcError
 from balsad.ctl.commands import utl_snapshot
@@ -115,7 +115,7 @@ def _fetch_into(context: Context, client: Client, file: int, path: str, endpoint
     fields = {"took": _humanize_time(took_s)}
     if context.layout.minor >= 6:
         fields = {"took": format_seconds(took_s), "etcd-version": version}
-    _info(console, 88, "fetched snapshot", endpoint=endpoint, size=human_bytes(size), **fields)
+    _info(console, 88, "fetched snapshot", endpoint=endpoint, size=humanize_bytes(size), **fields)
     return version
 
 

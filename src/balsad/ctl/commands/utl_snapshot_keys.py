@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from balsad.base.go.quote import quote_go
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.kv import OPEN_END, prefix_end
 from balsad.client.messages import KeyValue
 from balsad.ctl.console import EXIT_BAD_ARGS, EXIT_ERROR, Failure, expect

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, ClassVar
 
 from balsad.base.go.json import quote
 from balsad.client import messages as m
-from balsad.client.codec import BOOL, BYTES, MESSAGE, STRING, Message
+from balsad.client.codec import Message
+from balsad.client.encoding import BOOL, BYTES, MESSAGE, STRING
 from balsad.ctl.printers.base import Health, Printer
 
 if TYPE_CHECKING:

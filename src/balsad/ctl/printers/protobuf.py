@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from balsad.client import messages as m
-from balsad.client.codec import Message, encode
+from balsad.client.codec import Message
+from balsad.client.encoding import encode
 from balsad.ctl.console import EXIT_BAD_FEATURE, Failure
 from balsad.ctl.printers.base import Printer
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from balsad.base.go.sizes import human_bytes
+from balsad.base.go.sizes import humanize_bytes
 from balsad.client.messages import HashKVResponse, MemberListResponse, StatusResponse
 from balsad.ctl.layouts import Layout
 from balsad.ctl.printers.base import Health, Printer
@@ -53,11 +53,11 @@ def _status_cells(endpoint: str, status: StatusResponse, *, is_newer: bool) -> d
     cells = {"endpoint": endpoint, "ID": f"{status.header.member_id:x}", "version": status.version}
     if is_newer:
         cells["storage version"] = status.storageVersion
-    cells["db size"] = human_bytes(status.dbSize)
+    cells["db size"] = humanize_bytes(status.dbSize)
     if is_newer:
-        cells["in use"] = human_bytes(status.dbSizeInUse)
+        cells["in use"] = humanize_bytes(status.dbSizeInUse)
         cells["percentage not in use"] = f"{100 - status.dbSizeInUse * 100 // max(status.dbSize, 1)}%"
-        cells["quota"] = human_bytes(status.dbSizeQuota)
+        cells["quota"] = humanize_bytes(status.dbSizeQuota)
     cells["is leader"] = go_bool(status.leader == status.header.member_id)
     cells["is learner"] = go_bool(status.isLearner)
     cells["raft term"] = str(status.raftTerm)
@@ -85,7 +85,7 @@ def hash_kv_rows(hashes: list[tuple[str, HashKVResponse]], layout: Layout) -> Ro
 
 def snapshot_rows(status: SnapshotStatus) -> Rows:
     header = ["hash", "revision", "total keys", "total size"]
-    row = [f"{status.hash:x}", str(status.revision), str(status.total_key), human_bytes(status.total_size)]
+    row = [f"{status.hash:x}", str(status.revision), str(status.total_key), humanize_bytes(status.total_size)]
     if status.version:
         # Only databases of 3.6 and later report a version, and scripts for them expect the newer layout.
         header.append("version")

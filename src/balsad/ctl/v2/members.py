@@ -55,7 +55,7 @@ def list_members(session: Session, endpoints: Endpoints, deadline: float | None 
 def _urls_json(urls: list[str]) -> str:
     """Peer URLs as JSON. Raises EndpointError for an invalid one."""
     # Imported here, as it takes half of the time in which other commands are done.
-    from balsad.server.membership import parse_urls
+    from balsad.server.membership.urls import parse_urls
 
     try:
         return f'{{"peerURLs":{go_json.string_array(parse_urls(urls))}}}'

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.server.api.gateway.routes import ROUTES
 
 if TYPE_CHECKING:
-    from balsad.server.transport import HttpRequest
+    from balsad.server.transport.http import HttpRequest
 
 _MONITORING: Final = ("/health", "/livez", "/readyz", "/metrics")
 # The request is not parsed yet. An unusual spelling affects only which requests it waits for.

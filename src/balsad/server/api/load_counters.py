@@ -24,8 +24,10 @@ from balsad.server.transport.methods import ALWAYS_SAMPLED_BYTES
 
 if TYPE_CHECKING:
     from balsad.server.api.v3.watch import WatchApi
-    from balsad.server.transport import Call, Headers, Method, RpcServer
+    from balsad.server.transport.call import Call
     from balsad.server.transport.http2_base import Http2Base
+    from balsad.server.transport.methods import Headers, Method
+    from balsad.server.transport.rpc_server import RpcServer
 
 ADJUST_INTERVAL_S: Final = 1.0
 SAMPLES_PER_S: Final = 20

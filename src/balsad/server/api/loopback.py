@@ -16,13 +16,14 @@ from balsad.client.channel import Channel
 from balsad.client.http2 import ClientConnection
 from balsad.client.socket_protocol import Wire
 from balsad.client.stream import Stream
-from balsad.server.transport import Call, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.rpc_server import RpcServer
 
 if TYPE_CHECKING:
     from balsad.client.loop_protocols import StreamHandler
-    from balsad.server.transport import Headers
     from balsad.server.transport.admission import Ticket
     from balsad.server.transport.http2_base import Http2Base
+    from balsad.server.transport.methods import Headers
 
 _USER_AGENT: Final = f"grpc-gateway balsad/{__version__}"
 # Bytes that may be in flight to a client that does not read.

@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from balsad.server.api.audit import Recorder, record_calls
-from balsad.server.api.concurrency import register_concurrency
+from balsad.server.api.audit.recorder import Recorder, record_calls
+from balsad.server.api.concurrency.services import register_concurrency
 from balsad.server.api.gateway.handlers import Gateway, takes_open_body
 from balsad.server.api.http_lanes import classify_http
 from balsad.server.api.load_counters import ADJUST_INTERVAL_S, LoadCounters
 from balsad.server.api.slow_calls import CHECK_INTERVAL_S, SlowCalls
 from balsad.server.api.v2 import v2_mounts
 from balsad.server.api.v3 import register_services
-from balsad.server.api.web import Handler, client_handler, monitoring_handler
 from balsad.server.api.web.call_traces import CallTraces
-from balsad.server.api.web.pprof import pprof_pages
+from balsad.server.api.web.handler import client_handler, monitoring_handler
+from balsad.server.api.web.pprof.handlers import pprof_pages
+from balsad.server.api.web.responses import Handler
 from balsad.server.api.web_backend import MemberPages
 from balsad.server.core.maintenance.metrics import observe_calls
 from balsad.server.core.scrape import (
@@ -29,7 +30,7 @@ from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
     from balsad.server.core.member import Member
-    from balsad.server.transport import RpcServer
+    from balsad.server.transport.rpc_server import RpcServer
 
 log = get_logger("balsad.main")
 

@@ -32,9 +32,10 @@ from balsad.server.proto import rpc_pb2
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.observe.cells import Counter
-    from balsad.server.transport import Call, RpcServer
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.rpc_server import RpcServer
 
 log = get_logger(__name__)
 

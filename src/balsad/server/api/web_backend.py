@@ -9,7 +9,7 @@ from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.api.web.backend import ProgressStatus, RaftStatus
 from balsad.server.proto import rpc_pb2
-from balsad.server.raft import ROLE_NAMES
+from balsad.server.raft.kinds import ROLE_NAMES
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service

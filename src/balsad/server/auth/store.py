@@ -49,7 +49,9 @@ from balsad.server.auth.permissions import Grants, insert_permission, is_empty_r
 from balsad.server.auth.tokens import Tokens
 from balsad.server.auth.users import User, decode_user, encode_name
 from balsad.server.proto import auth_pb2
-from balsad.server.storage import NamedBuckets, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.buckets import NamedBuckets
+from balsad.server.storage.errors import StorageError
 
 ROOT: Final = "root"
 """The name of the user, and of the role, that may do everything."""

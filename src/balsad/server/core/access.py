@@ -28,13 +28,15 @@ from balsad.errors import (
     UserEmptyError,
     UserNotFoundError,
 )
-from balsad.server.auth import ANONYMOUS, ROOT, Identity
+from balsad.server.auth.identity import ANONYMOUS, Identity
+from balsad.server.auth.store import ROOT
 
 if TYPE_CHECKING:
-    from balsad.server.auth import AuthStore
+    from balsad.server.auth.store import AuthStore
     from balsad.server.core.protocols import AuditTrail
-    from balsad.server.env import Clock
-    from balsad.server.transport import Call, Headers
+    from balsad.server.env.protocols import Clock
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.methods import Headers
 
 GATEWAY_MARK: Final = b"grpcgateway-accept"
 """Metadata that marks a call as forwarded by a JSON gateway."""

@@ -15,8 +15,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from balsad.errors import TooManyLearnersError
-from balsad.server.auth import COST_DEFAULT, COST_MAX, COST_MIN, AuthStore, TokenOptionsError, make_tokens
-from balsad.server.config import StartError
+from balsad.server.auth.passwords import COST_DEFAULT, COST_MAX, COST_MIN
+from balsad.server.auth.providers import make_tokens
+from balsad.server.auth.store import AuthStore
+from balsad.server.auth.tokens import TokenOptionsError
+from balsad.server.config.server_config import StartError
 from balsad.server.core.levels import confirm_level
 from balsad.server.core.snapshots.last_snapshot import (
     LastSnapshot,
@@ -27,41 +30,29 @@ from balsad.server.core.snapshots.last_snapshot import (
 )
 from balsad.server.core.torn_log import snapshot_db_if_ahead
 from balsad.server.core.v2.content import check_entries, has_left_v2
-from balsad.server.membership import (
-    Cluster,
-    IncompatibleVersionError,
-    Member,
-    Version,
-    encode_member,
-    format_id,
-    peer_text,
-)
-from balsad.server.raft import (
-    ConfChange,
-    ConfChangeType,
-    Entry,
-    EntryType,
-    HardState,
-    MemoryLog,
-    Snapshot,
-    codec,
-)
-from balsad.server.storage import Backend, DataDir, Snapshotter, StorageError, defragment, schema
-from balsad.server.storage.snap import ignore_times
-from balsad.server.storage.wal import (
-    Wal,
-    WalOptions,
-    WalSnapshot,
-    decode_metadata,
-    encode_metadata,
-    valid_snapshot_entries,
-    wal_exists,
-)
-from balsad.server.v2store import Store as V2Store
+from balsad.server.membership.cluster import Cluster, peer_text
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Member, encode_member
+from balsad.server.membership.versions import IncompatibleVersionError, Version
+from balsad.server.raft import codec
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType, HardState, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.defrag import defragment
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import Snapshotter, ignore_times
+from balsad.server.storage.wal.options import WalOptions
+from balsad.server.storage.wal.record import WalSnapshot, decode_metadata, encode_metadata
+from balsad.server.storage.wal.replay import valid_snapshot_entries
+from balsad.server.storage.wal.segments import wal_exists
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.v2store.store import Store as V2Store
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.env import Disk, Env
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.env.protocols import Disk, Env
 
 log = logging.getLogger(__name__)
 

@@ -17,27 +17,25 @@ from google.protobuf.message import DecodeError
 
 from balsad.base.wire import WireError
 from balsad.server.config.versions import AUTO, level_for
-from balsad.server.membership import (
-    VERSION_PATH,
-    MemberFormatError,
-    Version,
-    check_not_downgraded,
-    parse_cluster_version,
-)
-from balsad.server.membership.member_stores import read_downgrade, read_version
+from balsad.server.membership.member import MemberFormatError
+from balsad.server.membership.member_stores import VERSION_PATH, read_downgrade, read_version
+from balsad.server.membership.versions import Version, check_not_downgraded, parse_cluster_version
 from balsad.server.observe.logs import get_logger
 from balsad.server.proto import raft_internal_pb2
-from balsad.server.raft import EntryType
-from balsad.server.storage import DataDir, ReadableBuckets, StorageError, schema
-from balsad.server.storage.bolt import Database
-from balsad.server.storage.wal import wal_exists
-from balsad.server.v2store import decode_request, is_request
+from balsad.server.raft.messages import EntryType
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.db import Database
+from balsad.server.storage.buckets import ReadableBuckets
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.segments import wal_exists
+from balsad.server.v2store.requests import decode_request, is_request
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.env import Disk
-    from balsad.server.membership import Cluster
-    from balsad.server.raft import Entry
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.env.protocols import Disk
+    from balsad.server.membership.cluster import Cluster
+    from balsad.server.raft.messages import Entry
 
 log = get_logger(__name__)
 

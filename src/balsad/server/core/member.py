@@ -49,20 +49,23 @@ from balsad.server.core.snapshots.tree_saves import TreeSaves
 from balsad.server.core.timers import Timers
 from balsad.server.core.v2.auth import V2Auth
 from balsad.server.core.v2.requests import SYNC_INTERVAL_S, V2Requests
-from balsad.server.lease import Lessor
-from balsad.server.membership import Attributes, MemberChange, MemberRemoved, MemberUpdated
-from balsad.server.mvcc import Store
+from balsad.server.lease.lessor import Lessor
+from balsad.server.membership.cluster import MemberChange, MemberRemoved, MemberUpdated
+from balsad.server.membership.member import Attributes
+from balsad.server.mvcc.store import Store
 from balsad.server.observe.metrics import Metrics
-from balsad.server.raft import Config as RaftConfig
-from balsad.server.raft import Message, RawNode, Snapshot
-from balsad.server.storage import DataDir, schema
-from balsad.server.storage.wal import AUTO, NO_SYNC, WalOptions
+from balsad.server.raft.config import Config as RaftConfig
+from balsad.server.raft.messages import Message, Snapshot
+from balsad.server.raft.node import RawNode
+from balsad.server.storage import schema
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.wal.options import AUTO, NO_SYNC, WalOptions
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.protocols import AuditTrail
-    from balsad.server.env import Env
-    from balsad.server.v2store import Outcome
+    from balsad.server.env.protocols import Env
+    from balsad.server.v2store.requests import Outcome
 
 log = logging.getLogger(__name__)
 

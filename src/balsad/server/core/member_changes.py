@@ -12,18 +12,10 @@ from typing import TYPE_CHECKING
 
 from balsad.errors import NotLeaderError, RequestError, UnhealthyError
 from balsad.server.core.log.propose import Pending
-from balsad.server.membership import (
-    Connections,
-    Member,
-    check_add,
-    check_learner_ready,
-    check_promote,
-    check_remove,
-    encode_member,
-    encode_promotion,
-    format_id,
-)
-from balsad.server.raft import ConfChange, ConfChangeType
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Member, encode_member, encode_promotion
+from balsad.server.membership.reconfig import Connections, check_add, check_learner_ready, check_promote, check_remove
+from balsad.server.raft.messages import ConfChange, ConfChangeType
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver

@@ -40,14 +40,14 @@ from balsad.server.core.kv.requests import Txn, txn_of
 from balsad.server.core.maintenance.alarms import CORRUPT, NOSPACE
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.access import Access
     from balsad.server.core.apply.auth import AuthApplier
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Pending, Result
     from balsad.server.core.maintenance.member_versions import MemberVersions
     from balsad.server.core.parts import Parts
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 
 class UnsafeCompactionError(RequestError):

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from balsad.server.auth import AuthStore
-    from balsad.server.config import ServerConfig
+    from balsad.server.auth.store import AuthStore
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.bootstrap import Booted
     from balsad.server.core.kv.responses import HeaderBytes
     from balsad.server.core.maintenance.alarms import Alarms
@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from balsad.server.core.maintenance.storage_version import StorageVersion
     from balsad.server.core.maintenance.unsynced_watchers import UnsyncedWatchers
     from balsad.server.core.peer_links import Peers
-    from balsad.server.env import Env
-    from balsad.server.lease import Lessor
-    from balsad.server.mvcc import Store
+    from balsad.server.env.protocols import Env
+    from balsad.server.lease.lessor import Lessor
+    from balsad.server.mvcc.store import Store
     from balsad.server.observe.metrics import Metrics
 
 

@@ -19,17 +19,17 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from balsad.errors import AuthFailedError, AuthNotEnabledError, Code, RequestError, TooManyRequestsError
-from balsad.server.auth import PASSWORD_BYTES_MAX, SALT_BYTES, encode_hash, hash_password, matches, new_salt
+from balsad.server.auth.passwords import PASSWORD_BYTES_MAX, SALT_BYTES, encode_hash, hash_password, matches, new_salt
 from balsad.server.core.access import unless_refused
 from balsad.server.proto import raft_internal_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.auth import AuthStore
+    from balsad.server.auth.store import AuthStore
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
-    from balsad.server.env import Random
+    from balsad.server.env.protocols import Random
     from balsad.server.proto import rpc_pb2
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 log = logging.getLogger(__name__)
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from balsad.errors import RequestError
-    from balsad.server.raft import Message
-    from balsad.server.storage import BackendSnapshot
+    from balsad.server.raft.messages import Message
+    from balsad.server.storage.bolt.snapshot import BackendSnapshot
 
 
 class PeerLinks(Protocol):

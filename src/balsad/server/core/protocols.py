@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from balsad.errors import RequestError
     from balsad.server.core.log.propose import Result
-    from balsad.server.membership import MemberChange
-    from balsad.server.raft import Message, Snapshot
-    from balsad.server.transport import Call
-    from balsad.server.v2store import Outcome
+    from balsad.server.membership.cluster import MemberChange
+    from balsad.server.raft.messages import Message, Snapshot
+    from balsad.server.transport.call import Call
+    from balsad.server.v2store.requests import Outcome
 
 
 class AuditTrail(Protocol):

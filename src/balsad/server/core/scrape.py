@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.errors import Code
 from balsad.server.config.feature_gates import gate_states
 from balsad.server.config.versions import GO_VERSION
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.limit_log import Limit
 from balsad.server.proto import rpc_pb2
 
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from balsad.server.env.cycle_sweep import CycleSweep
     from balsad.server.observe.cells import Counter, LabelledCounter
     from balsad.server.observe.metrics import Metrics
-    from balsad.server.transport import Method
     from balsad.server.transport.budget import ClientBudget
-    from balsad.server.v2store import Store as V2Store
+    from balsad.server.transport.methods import Method
+    from balsad.server.v2store.store import Store as V2Store
 
 
 def copy_counts(member: Member, ranges: int) -> None:

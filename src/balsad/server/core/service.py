@@ -34,7 +34,7 @@ from balsad.server.core.passwords import PasswordRequests
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.access import Access
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from balsad.server.core.maintenance.defrags import Defrags
     from balsad.server.core.maintenance.member_versions import MemberVersions
     from balsad.server.core.parts import Parts
-    from balsad.server.membership import Member
-    from balsad.server.transport import Call
+    from balsad.server.membership.member import Member
+    from balsad.server.transport.call import Call
 
 LARGE: Final = 65536
 LARGE_KEPT_MAX: Final = 16

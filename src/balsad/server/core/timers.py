@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 
 
 class Timers:

@@ -11,16 +11,19 @@ import logging
 from typing import TYPE_CHECKING
 
 from balsad.server.core.snapshots.last_snapshot import conf_state_of, consistent_index
-from balsad.server.membership import Cluster, format_id
-from balsad.server.raft import EntryType, HardState, Snapshot
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.ids import format_id
+from balsad.server.raft.messages import EntryType, HardState, Snapshot
 from balsad.server.storage import schema
-from balsad.server.storage.wal import WalSnapshot
-from balsad.server.v2store import Store as V2Store
-from balsad.server.v2store import is_of_clients, request_in, save
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.v2store.requests import is_of_clients, request_in
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store as V2Store
 
 if TYPE_CHECKING:
     from balsad.server.core.bootstrap import Files
-    from balsad.server.storage.wal import Replay, Wal
+    from balsad.server.storage.wal.replay import Replay
+    from balsad.server.storage.wal.writer import Wal
 
 log = logging.getLogger(__name__)
 

@@ -21,12 +21,13 @@ from balsad.base.tls.files import file_error
 from balsad.client import Client
 from balsad.client.tls import client_context
 from balsad.errors import RequestError
-from balsad.server.config import StartError, parse_url_map
+from balsad.server.config.server_config import StartError
+from balsad.server.config.urls import parse_url_map
 from balsad.server.discovery.refusals import BAD_SIZE, FULL, SIZE_NOT_FOUND, DiscoveryError
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
 log = get_logger(__name__)
 

@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING
 
 from balsad.base.dns_srv import LookupFailedError, SrvRecord, look_up_srv
 from balsad.base.go.quote import quote_go
-from balsad.server.config import StartError, parse_url_map
+from balsad.server.config.server_config import StartError
+from balsad.server.config.urls import parse_url_map
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
 log = get_logger(__name__)
 

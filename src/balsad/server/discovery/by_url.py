@@ -20,12 +20,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.go import json as go_json
 from balsad.base.go.quote import quote_go
-from balsad.server.config import StartError, parse_url_map
+from balsad.server.config.server_config import StartError
+from balsad.server.config.urls import parse_url_map
 from balsad.server.discovery.refusals import BAD_ENDPOINT, BAD_SIZE, DUPLICATE_ID, DUPLICATE_NAME, FULL, DiscoveryError
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
 log = get_logger(__name__)
 

@@ -13,14 +13,16 @@ import asyncio
 import dataclasses
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.config import ClusterFullError, StartError, format_url_map, parse_url_map
+from balsad.server.config.server_config import ClusterFullError, StartError
+from balsad.server.config.urls import format_url_map, parse_url_map
 from balsad.server.discovery import by_registry, by_srv, by_url
 from balsad.server.discovery.refusals import DUPLICATE_ID, DUPLICATE_NAME, FULL, DiscoveryError
-from balsad.server.membership import format_id, new_member
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import new_member
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
 log = get_logger(__name__)
 

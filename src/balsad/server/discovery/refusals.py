@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 
 
 class DiscoveryError(StartError):

@@ -27,7 +27,8 @@ from typing import Final
 from balsad.base.wire import WireError, read_uvarint, skip_field, to_int64, varint
 from balsad.errors import LeaseExistError, LeaseNotFoundError, LeaseTTLTooLargeError
 from balsad.server.lease.expiry_queue import ExpiryQueue
-from balsad.server.storage import NamedBuckets, StorageError
+from balsad.server.storage.buckets import NamedBuckets
+from balsad.server.storage.errors import StorageError
 
 LEASE_BUCKET: Final = b"lease"
 
@@ -48,9 +49,6 @@ class NotPrimaryError(Exception):
 
 class LeaseExpiredError(Exception):
     """The lease has expired, but is not revoked yet: try again after that, or after a change of the leader."""
-
-
-LeaseBackend = NamedBuckets
 
 
 class Lease:
@@ -113,7 +111,7 @@ class LeaseRecoveryJob:
     A mvcc.LeaseAttacher.
     """
 
-    def __init__(self, backend: LeaseBackend, min_ttl_s: int) -> None:
+    def __init__(self, backend: NamedBuckets, min_ttl_s: int) -> None:
         backend.create_bucket(LEASE_BUCKET)
         self.leases: dict[int, Lease] = {}
         self.lease_by_key: dict[bytes, int] = {}
@@ -165,7 +163,7 @@ class Lessor:
     def __init__(
         self,
         min_ttl_s: int,
-        backend: LeaseBackend,
+        backend: NamedBuckets,
         *,
         checkpoints: bool = False,
         persist_checkpoints: bool = False,

@@ -32,7 +32,7 @@ from balsad.server.membership.member import Attributes, Member, new_member
 from balsad.server.membership.member_stores import BucketMembers, Downgrade, MemberTree, TreeMembers, write_tree
 from balsad.server.membership.versions import Version, check_not_downgraded
 from balsad.server.raft.messages import ConfChange, ConfChangeType
-from balsad.server.storage import Buckets
+from balsad.server.storage.buckets import Buckets
 
 LEARNERS_MAX: Final = 1
 

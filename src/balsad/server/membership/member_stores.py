@@ -25,7 +25,8 @@ from balsad.server.membership import member as members_json
 from balsad.server.membership.ids import format_id, parse_id
 from balsad.server.membership.member import Attributes, Member, MemberFormatError
 from balsad.server.membership.versions import Version
-from balsad.server.storage import Buckets, ReadableBuckets, schema
+from balsad.server.storage import schema
+from balsad.server.storage.buckets import Buckets, ReadableBuckets
 
 MEMBERS_PATH: Final = "/0/members"
 REMOVED_MEMBERS_PATH: Final = "/0/removed_members"

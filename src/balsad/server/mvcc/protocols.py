@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
-from balsad.server.storage import NamedBuckets
-from balsad.server.storage.bolt import LeafRun as Run
-from balsad.server.storage.bolt import Stretch as Stretch
+from balsad.server.storage.bolt.runs import LeafRun as Run
+from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.buckets import NamedBuckets
 
 
 class StoreBackend(NamedBuckets, Protocol):

@@ -24,7 +24,7 @@ from balsad.server.mvcc.first_puts import PutTwiceError, take_first_puts
 from balsad.server.mvcc.history import pack_change
 from balsad.server.mvcc.key_index import KeyIndex
 from balsad.server.mvcc.key_value import check_fields, create_and_version
-from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend, Stretch
+from balsad.server.mvcc.protocols import LeaseAttacher, StoreBackend
 from balsad.server.mvcc.revision import (
     FINISHED_COMPACT_KEY,
     KEY_BUCKET,
@@ -35,8 +35,9 @@ from balsad.server.mvcc.revision import (
     unpack_revision,
 )
 from balsad.server.mvcc.row_heads import rows_without_values
-from balsad.server.storage import StorageError
-from balsad.server.storage.bolt import LargeLeaves
+from balsad.server.storage.bolt.runs import LargeLeaves
+from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.errors import StorageError
 
 KEY_TAG: Final = 0x0A
 FREEZE_KEYS_MIN: Final = 100_000

@@ -13,7 +13,8 @@ from typing import Final
 from balsad.base.wire import WireError
 from balsad.server.env.protocols import Mapping
 from balsad.server.mvcc.key_value import after_key, value_bounds
-from balsad.server.storage.bolt import LargeLeaves, Stretch
+from balsad.server.storage.bolt.runs import LargeLeaves
+from balsad.server.storage.bolt.tree import Stretch
 
 _HEAD_BYTES: Final = 256
 _NUMBERS_BYTES_MAX: Final = 4 * 11

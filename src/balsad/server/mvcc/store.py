@@ -38,7 +38,7 @@ from balsad.server.mvcc.revision import (
 from balsad.server.mvcc.value_cache import CACHE_BYTES_MAX, ENTRY_OVERHEAD, ValueCache
 from balsad.server.mvcc.watch import WatchHub
 from balsad.server.mvcc.write_txn import WriteTxn
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 
 COMPACTION_BATCH = 1000
 NO_READ_LIMIT: Final = -1

@@ -25,9 +25,11 @@ from google.protobuf.message import DecodeError
 
 from balsad.base.go.quote import quote_go
 from balsad.server.config.versions import ETCD_VERSION
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
-from balsad.server.membership import Cluster, Member, Version
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Member
+from balsad.server.membership.versions import Version
 from balsad.server.offline.db_copy import copy_pages
 from balsad.server.offline.db_file import open_db
 from balsad.server.offline.errors import OpsError, go_error
@@ -35,11 +37,18 @@ from balsad.server.offline.seed import write_first_log
 from balsad.server.offline.unpublished_dir import UnpublishedDir, unpublished_dir
 from balsad.server.proto.entries import decode_entry
 from balsad.server.raft.messages import ConfState, Entry, EntryType, Snapshot
-from balsad.server.storage import Backend, BackendSnapshot, DataDir, Snapshotter, StorageError, WalSnapshot, schema
-from balsad.server.storage.wal import read_log, valid_snapshot_entries
-from balsad.server.v2store import Store as V2Store
-from balsad.server.v2store import decode_request, is_request, recover
-from balsad.server.v2store import save as save_tree
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.snapshot import BackendSnapshot
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.requests import decode_request, is_request
+from balsad.server.v2store.saved import save as save_tree
+from balsad.server.v2store.store import Store as V2Store
 
 log = logging.getLogger(__name__)
 

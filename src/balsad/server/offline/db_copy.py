@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from balsad.server.offline.errors import OpsError
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
 
 _CHUNKS_MAX: Final = 4
 """Chunks that may wait to be hashed."""

@@ -8,13 +8,16 @@ from contextlib import closing, contextmanager
 from typing import Final
 
 from balsad.base.wire import to_int64
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError, go_error
-from balsad.server.storage import StorageError, schema
-from balsad.server.storage.bolt import CorruptDatabaseError, Database, View, check
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.db import Database
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
 from balsad.server.storage.bolt.page import LEAF, decode_leaf
-from balsad.server.storage.bolt.tree import DEPTH_MAX
+from balsad.server.storage.bolt.tree import DEPTH_MAX, View
+from balsad.server.storage.errors import StorageError
 
 _PAGE_BYTES: Final = 4096
 # Error messages by the defect in the first meta page.

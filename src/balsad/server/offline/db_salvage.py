@@ -20,10 +20,13 @@ from google.protobuf.message import DecodeError
 from balsad.server.env.protocols import Mapping
 from balsad.server.offline.scan_disk import ScanDisk, ScratchDisk
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import Backend, StorageError, schema
-from balsad.server.storage.bolt import View, check
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 from balsad.server.storage.bolt.page import HEADER, LEAF, decode_leaf
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.errors import StorageError
 
 _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
 _META_BYTES: Final = 80

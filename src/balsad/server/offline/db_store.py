@@ -12,12 +12,15 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from balsad.errors import RequestError
-from balsad.server.env import Disk
-from balsad.server.mvcc import NoLeases, Store, temporary_store
+from balsad.server.env.protocols import Disk
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.restore import temporary_store
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import LeafRun, Stretch, View, leaf_runs
+from balsad.server.storage.bolt.runs import LeafRun, leaf_runs
+from balsad.server.storage.bolt.tree import Stretch, View
 
 
 @contextmanager

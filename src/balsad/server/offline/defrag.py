@@ -11,10 +11,14 @@ from contextlib import closing
 from typing import Final
 
 from balsad.base.go.quote import quote_go
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import Backend, DatabaseLockedError, DataDir, StorageError, defragment
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.errors import DatabaseLockedError
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.defrag import defragment
+from balsad.server.storage.errors import StorageError
 
 _REPORT_WAIT_AFTER_S: Final = 1.0
 _PAUSE_S: Final = 0.05

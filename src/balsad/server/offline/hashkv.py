@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_store import open_store
 
 

@@ -18,17 +18,21 @@ from typing import Final
 
 from balsad.base.go.quote import quote_go
 from balsad.server.config.versions import LEVEL_3_5, LEVELS
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
-from balsad.server.membership import Version
 from balsad.server.membership.member_stores import read_version
+from balsad.server.membership.versions import Version
 from balsad.server.observe.logs import get_logger
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
 from balsad.server.proto.entries import decode_entry
 from balsad.server.raft.messages import Entry, EntryType
-from balsad.server.storage import Backend, DataDir, StorageError, WalSnapshot, schema
-from balsad.server.storage.wal import read_log, valid_snapshot_entries
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
 
 log = get_logger(__name__)
 

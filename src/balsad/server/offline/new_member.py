@@ -10,31 +10,33 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.config import (
-    ServerConfig,
-    StartError,
-    check_bootstrap,
-    format_url_map,
-    parse_url_map,
-    parse_urls,
-    resolve_patiently,
-)
+from balsad.server.config.checks import check_bootstrap
+from balsad.server.config.resolve import resolve_patiently
+from balsad.server.config.server_config import ServerConfig, StartError
+from balsad.server.config.urls import format_url_map, parse_url_map, parse_urls
 from balsad.server.config.versions import ETCD_VERSION
-from balsad.server.membership import Cluster, Version, encode_member, format_id
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import encode_member
+from balsad.server.membership.versions import Version
 from balsad.server.offline.db_file import check_pages, last_revision, open_db
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.seed import write_first_log
 from balsad.server.raft.codec import encode_conf_change
 from balsad.server.raft.messages import ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState, Snapshot
-from balsad.server.storage import Backend, Snapshotter, WalSnapshot, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from balsad.server.storage.bolt.reach import unreachable_pages
-from balsad.server.storage.wal import encode_metadata, read_log, valid_snapshot_entries
-from balsad.server.v2store import CLUSTER_NAMESPACE, recover
-from balsad.server.v2store import Store as V2Store
-from balsad.server.v2store import save as save_tree
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.record import WalSnapshot, encode_metadata
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.saved import save as save_tree
+from balsad.server.v2store.store import CLUSTER_NAMESPACE
+from balsad.server.v2store.store import Store as V2Store
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
     from balsad.server.offline.restore import RestoreOptions
     from balsad.server.offline.unpublished_dir import UnpublishedDir
 

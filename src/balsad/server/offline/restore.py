@@ -26,10 +26,11 @@ from balsad.server.offline.db_copy import copy_pages
 from balsad.server.offline.errors import OpsError, go_error
 from balsad.server.offline.scan_disk import CopyOnWriteDisk
 from balsad.server.offline.unpublished_dir import UnpublishedDir, unpublished_dir
-from balsad.server.storage import DataDir, StorageError
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
 
 log = logging.getLogger(__name__)
 

@@ -6,11 +6,16 @@ from collections.abc import Callable
 from contextlib import closing
 from typing import Final
 
-from balsad.server.env import Disk
-from balsad.server.mvcc import NoLeases, Store, temporary_store
+from balsad.server.env.protocols import Disk
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.restore import temporary_store
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.scan_disk import ScratchDisk
-from balsad.server.storage import Backend, StorageError, defragment, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.defrag import defragment
+from balsad.server.storage.errors import StorageError
 
 _NOSPACE: Final = 1
 _DELETES_PER_COMMIT: Final = 2000

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from balsad.server.env import Disk
-from balsad.server.mvcc import temporary_store
+from balsad.server.env.protocols import Disk
+from balsad.server.mvcc.restore import temporary_store
 from balsad.server.offline.db_file import check_pages, last_revision, open_view
 from balsad.server.offline.db_store import store_of
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import hash_contents
+from balsad.server.storage.bolt.digest import hash_contents
 
 _ALL = b"\0"
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 
 @dataclass(frozen=True, slots=True)

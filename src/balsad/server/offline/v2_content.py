@@ -13,25 +13,21 @@ from dataclasses import dataclass
 from google.protobuf.message import DecodeError
 
 from balsad.base.wire import WireError
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.backup import newest_snapshot
 from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import Entry, EntryType
-from balsad.server.storage import DataDir, StorageError, WalSnapshot
-from balsad.server.storage.wal import WalNotFoundError, read_log
-from balsad.server.v2store import (
-    CLUSTER_NAMESPACE,
-    KEYS_NAMESPACE,
-    NodeView,
-    Request,
-    SavedStoreError,
-    apply_request,
-    is_of_clients,
-    recover,
-    request_in,
-)
-from balsad.server.v2store import Store as V2Store
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log
+from balsad.server.storage.wal.segments import WalNotFoundError
+from balsad.server.v2store.events import NodeView
+from balsad.server.v2store.recovery import SavedStoreError, recover
+from balsad.server.v2store.requests import Request, apply_request, is_of_clients, request_in
+from balsad.server.v2store.store import CLUSTER_NAMESPACE, KEYS_NAMESPACE
+from balsad.server.v2store.store import Store as V2Store
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,23 +18,26 @@ from google.protobuf.message import DecodeError
 from balsad.base.wire import WireError
 from balsad.errors import RequestError
 from balsad.server.env.real import real_env
-from balsad.server.membership import Attributes, Cluster, Version, decode_attributes, parse_cluster_version
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Attributes, decode_attributes
+from balsad.server.membership.versions import Version, parse_cluster_version
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.wal_scan import ScannedLog, scan_log
 from balsad.server.proto.entries import decode_entry
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import Entry, EntryType
-from balsad.server.storage import DataDir, Snapshotter, StorageError
-from balsad.server.v2store import (
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.v2store.recovery import SavedStoreError, recover
+from balsad.server.v2store.requests import (
     ClusterVersionPut,
     MemberAttributesPut,
-    SavedStoreError,
-    Store,
     apply_request,
     decode_request,
     is_request,
-    recover,
 )
+from balsad.server.v2store.store import Store
 
 _ANY_VERSION: Final = Version.parse("3.999.0")
 

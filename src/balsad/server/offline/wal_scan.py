@@ -24,9 +24,9 @@ from balsad.base.wire import WireError
 from balsad.server.env.real import real_env
 from balsad.server.raft.codec import decode_entry_at, decode_hard_state
 from balsad.server.raft.messages import Entry
-from balsad.server.storage.wal import WalNotFoundError, record
+from balsad.server.storage.wal import record
 from balsad.server.storage.wal.record import FRAME_HEAD_BYTES, SECTOR_BYTES
-from balsad.server.storage.wal.segments import SEGMENT_BYTES, list_segments
+from balsad.server.storage.wal.segments import SEGMENT_BYTES, WalNotFoundError, list_segments
 
 # A length field below 4 GiB, followed by the start of a record: its type, and the tag of its checksum.
 _FRAME: Final = re.compile(rb"(?=....\0\0\0[\0\x81-\x87]\x08[\x01-\x05]\x10)", re.DOTALL)

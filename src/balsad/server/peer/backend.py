@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from balsad.server.core.maintenance.corruption import HashKv
-from balsad.server.membership import Member
+from balsad.server.membership.member import Member
 from balsad.server.raft.messages import Message
 
 

@@ -10,7 +10,8 @@ from dataclasses import KW_ONLY, dataclass
 from typing import Final
 
 from balsad.base.go.json import quote
-from balsad.server.transport import BodyReader, Http1Answer, HttpRequest
+from balsad.server.transport.http import BodyReader, HttpRequest
+from balsad.server.transport.http1_response import Http1Answer
 
 Handler = Callable[[HttpRequest, "PeerResponder"], None]
 """Responds to a request with its whole body, at once or later."""

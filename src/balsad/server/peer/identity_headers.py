@@ -10,7 +10,8 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from balsad.server.config.versions import ETCD_VERSION, MIN_CLUSTER_VERSION
-from balsad.server.membership import Version, format_id, parse_id
+from balsad.server.membership.ids import format_id, parse_id
+from balsad.server.membership.versions import Version
 from balsad.server.observe.logs import get_logger
 
 log = get_logger(__name__)

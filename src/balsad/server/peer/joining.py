@@ -12,10 +12,13 @@ import contextlib
 from collections.abc import Iterable
 from typing import Final
 
-from balsad.server.config import ServerConfig, StartError, check_join
+from balsad.server.config.checks import check_join
+from balsad.server.config.server_config import ServerConfig, StartError
 from balsad.server.core.bootstrap import ExistingCluster, found_cluster, join_cluster
 from balsad.server.core.levels import at_version
-from balsad.server.membership import Member, Version, allowed_range, format_id, is_compatible
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Member
+from balsad.server.membership.versions import Version, allowed_range, is_compatible
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.peer_client import PeerClient, PeerRequestError
 

@@ -9,13 +9,13 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Protocol
 
-from balsad.server.config import Url, parse_urls
-from balsad.server.membership import format_id
+from balsad.server.config.urls import Url, parse_urls
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.identity_headers import BALSAD_VERSION, SERVER_VERSION
 
 if TYPE_CHECKING:
-    from balsad.server.env import Clock
+    from balsad.server.env.protocols import Clock
     from balsad.server.peer.backend import RaftBackend
     from balsad.server.peer.codec import EncodedEntries
     from balsad.server.peer.identity_headers import MemberIdentity

@@ -10,20 +10,15 @@ import socket
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.exchange import PeerResponder, Route
-from balsad.server.transport import (
-    BodyReader,
-    FirstBytes,
-    Http1Answer,
-    HttpRequest,
-    HttpResponder,
-    Limits,
-    Listener,
-    RpcServer,
-)
 from balsad.server.transport.accepter import host_text
+from balsad.server.transport.http import BodyReader, HttpRequest, HttpResponder
+from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.listener import FirstBytes, Listener
+from balsad.server.transport.rpc_server import RpcServer
 from balsad.server.transport.task_set import TaskSet
 from balsad.server.transport.tls.peer import CertificateRefusedError
 from balsad.server.transport.tls.revocation import presented_serials

@@ -22,7 +22,7 @@ from balsad.errors import (
 from balsad.server.core.callbacks import await_callback, await_outcome
 from balsad.server.core.maintenance.corruption import CorruptionChecks, HashKv, hash_in_slices
 from balsad.server.core.maintenance.histories import CHECK_S, HistoryCheck
-from balsad.server.lease import NotPrimaryError
+from balsad.server.lease.lessor import NotPrimaryError
 from balsad.server.mvcc.hash import EMPTY_HASH
 from balsad.server.peer.backend import LeaseTimes
 from balsad.server.peer.peer_client import PeerRequestError
@@ -32,7 +32,7 @@ from balsad.server.transport.task_set import TaskSet
 if TYPE_CHECKING:
     from balsad.server.core.member import Member
     from balsad.server.core.peer_links import PeerLinks
-    from balsad.server.membership import Member as ClusterMember
+    from balsad.server.membership.member import Member as ClusterMember
     from balsad.server.peer.peer_client import PeerClient
     from balsad.server.raft.messages import Message
     from balsad.server.transport.tls.peer import PeerTls

@@ -21,13 +21,15 @@ from balsad.errors import (
     RequestError,
 )
 from balsad.server.config.versions import versions_page
-from balsad.server.lease import LeaseExpiredError, NotPrimaryError
-from balsad.server.membership import MemberRemovedError, encode_members, format_id, peer_text
+from balsad.server.lease.lessor import LeaseExpiredError, NotPrimaryError
+from balsad.server.membership.cluster import MemberRemovedError, peer_text
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import encode_members
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.peer.identity_headers import CLUSTER_ID, CLUSTER_ID_MISMATCH
 from balsad.server.proto import lease_pb2, rpc_pb2
-from balsad.server.transport import HttpRequest
+from balsad.server.transport.http import HttpRequest
 
 if TYPE_CHECKING:
     from balsad.server.peer.backend import PeerBackend

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

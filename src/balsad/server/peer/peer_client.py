@@ -26,9 +26,11 @@ from balsad.errors import (
     MemberNotLearnerError,
     RequestTimedOutError,
 )
-from balsad.server.config import Url, parse_url
+from balsad.server.config.urls import Url, parse_url
 from balsad.server.core.maintenance.corruption import HashKv
-from balsad.server.membership import Member, MemberFormatError, decode_members, format_id, parse_id, peer_text
+from balsad.server.membership.cluster import peer_text
+from balsad.server.membership.ids import format_id, parse_id
+from balsad.server.membership.member import Member, MemberFormatError, decode_members
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.backend import LeaseTimes
 from balsad.server.peer.identity_headers import CLUSTER_ID, CLUSTER_ID_MISMATCH

@@ -21,7 +21,7 @@ from balsad.server.transport.http1_response import reason
 from balsad.server.transport.task_set import TaskSet
 
 if TYPE_CHECKING:
-    from balsad.server.config import Url
+    from balsad.server.config.urls import Url
     from balsad.server.peer.link import Link
 
 log = get_logger(__name__)

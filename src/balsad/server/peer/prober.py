@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.base.go import json as go_json
 from balsad.base.go.durations import format_seconds
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.transport.http1_client import HttpClient, RequestFailedError
 from balsad.server.transport.http1_response import reason
 
 if TYPE_CHECKING:
-    from balsad.server.env import Clock
+    from balsad.server.env.protocols import Clock
     from balsad.server.peer.link import UrlPicker
 
 log = get_logger(__name__)

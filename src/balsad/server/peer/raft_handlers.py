@@ -12,7 +12,7 @@ from balsad.base.go.timestamps import format_ns
 from balsad.base.wire import WireError
 from balsad.errors import RequestError
 from balsad.server.core.callbacks import await_callback
-from balsad.server.membership import format_id, parse_id
+from balsad.server.membership.ids import format_id, parse_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.peer.identity_headers import (
@@ -29,12 +29,12 @@ from balsad.server.peer.link import MESSAGE, MSGAPP
 from balsad.server.peer.snapshot_receiver import SnapshotReceiver
 from balsad.server.raft.codec import decode_message
 from balsad.server.raft.messages import Message
-from balsad.server.transport import BodyReader, HttpRequest
+from balsad.server.transport.http import BodyReader, HttpRequest
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
     from balsad.server.peer.transport import PeerTransport
-    from balsad.server.storage import Snapshotter
+    from balsad.server.storage.snap import Snapshotter
 
 log = get_logger(__name__)
 

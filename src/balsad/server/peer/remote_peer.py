@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.link import MESSAGE, MSGAPP, Link, StreamKind
 from balsad.server.peer.pipeline import NAME as PIPELINE
@@ -34,7 +34,7 @@ from balsad.server.transport.task_set import TaskSet
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from balsad.server.config import Url
+    from balsad.server.config.urls import Url
     from balsad.server.peer.backend import DbSnapshot
     from balsad.server.peer.exchange import OutgoingStream
     from balsad.server.peer.link import LinkTransport

@@ -10,16 +10,18 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.config import ServerConfig
-from balsad.server.membership import Member, MemberFormatError, decode_member, format_id
+from balsad.server.config.server_config import ServerConfig
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Member, MemberFormatError, decode_member
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.peer_client import PeerClient, PeerRequestError
-from balsad.server.storage import StorageError, schema
-from balsad.server.storage.bolt import Database
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.db import Database
 from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
 
 log = get_logger(__name__)
 

@@ -13,13 +13,14 @@ from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.peer.listener import PeerListener
 from balsad.server.peer.member_handlers import MemberPages
 from balsad.server.peer.raft_handlers import RaftHandlers
-from balsad.server.transport import HttpRequest, PathTable
+from balsad.server.transport.http import HttpRequest
+from balsad.server.transport.path_table import PathTable
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
     from balsad.server.peer.backend import PeerBackend
     from balsad.server.peer.transport import PeerTransport
-    from balsad.server.storage import Snapshotter
+    from balsad.server.storage.snap import Snapshotter
     from balsad.server.transport.tls.peer import PeerTls
 
 

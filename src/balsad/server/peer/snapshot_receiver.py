@@ -18,9 +18,9 @@ from itertools import count
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.durations import format_seconds
-from balsad.base.go.sizes import human_bytes
+from balsad.base.go.sizes import humanize_bytes
 from balsad.base.wire import WireError
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.raft.codec import decode_message
 from balsad.server.raft.kinds import MESSAGE_NAMES, MSG_SNAP
@@ -28,11 +28,11 @@ from balsad.server.raft.messages import Message, Snapshot
 from balsad.server.storage.snap import DB_FSYNC, DB_SAVE
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
     from balsad.server.peer.exchange import PeerResponder
     from balsad.server.peer.metrics import PeerCounts
     from balsad.server.peer.transport import PeerTransport
-    from balsad.server.storage import Snapshotter
+    from balsad.server.storage.snap import Snapshotter
 
 log = get_logger(__name__)
 
@@ -205,7 +205,7 @@ class SnapshotReceiver:
             extra={
                 **self._fields,
                 "incoming-snapshot-message-size-bytes": len(data),
-                "incoming-snapshot-message-size": human_bytes(len(data)),
+                "incoming-snapshot-message-size": humanize_bytes(len(data)),
             },
         )
         self._message = message
@@ -261,4 +261,4 @@ class SnapshotReceiver:
             pass
 
     def _size_fields(self, bytes_name: str, text_name: str) -> dict[str, object]:
-        return {bytes_name: self._size, text_name: human_bytes(self._size)}
+        return {bytes_name: self._size, text_name: humanize_bytes(self._size)}

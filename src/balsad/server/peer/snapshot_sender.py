@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.durations import format_seconds
-from balsad.base.go.sizes import human_bytes
+from balsad.base.go.sizes import humanize_bytes
 from balsad.server.observe.logs import get_logger
 from balsad.server.peer.codec import frame_message
 from balsad.server.peer.pipeline import PostRefusedError, post
@@ -89,7 +89,7 @@ class SnapshotSender:
             "snapshot-index": 0 if snapshot is None else snapshot.index,
             "remote-peer-id": link.peer_name,
             "bytes": size,
-            "size": human_bytes(size),
+            "size": humanize_bytes(size),
         }
         log.info("sending database snapshot", extra=fields)
         try:

@@ -28,7 +28,7 @@ from balsad.server.transport.http1_client import DialError, go_error, keep_alive
 from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
 
 if TYPE_CHECKING:
-    from balsad.server.config import Url
+    from balsad.server.config.urls import Url
     from balsad.server.peer.link import Link
 
 log = get_logger(__name__)

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestError
 from balsad.server.config.versions import ETCD_VERSION
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.logs import get_logger
 from balsad.server.observe.metrics import Metrics
 from balsad.server.peer.codec import EncodedEntries
@@ -31,7 +31,7 @@ from balsad.server.transport.http1_client import Dialer, HttpClient
 from balsad.server.transport.task_set import TaskSet
 
 if TYPE_CHECKING:
-    from balsad.server.env import Env
+    from balsad.server.env.protocols import Env
     from balsad.server.peer.backend import DbSnapshot, RaftBackend
     from balsad.server.peer.exchange import OutgoingStream
     from balsad.server.peer.link import StreamKind

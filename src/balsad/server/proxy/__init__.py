@@ -6,17 +6,3 @@ watch        client watches; `broadcasts` coalesces them into shared upstream wa
 leasing      keys that the proxy leases and serves locally
 v2_serve     `etcd --proxy on`
 """
-
-from typing import TYPE_CHECKING
-
-from balsad.base.lazy import importer
-from balsad.server.proxy.serve import serve
-from balsad.server.proxy.settings import Settings
-
-if TYPE_CHECKING:
-    from balsad.server.proxy.v2_serve import serve_v2
-
-__all__ = ["Settings", "serve", "serve_v2"]
-
-# Imported lazily, so that the gRPC proxy starts without loading the v2 proxy.
-__getattr__ = importer(__name__, {"balsad.server.proxy.v2_serve": ("serve_v2",)})

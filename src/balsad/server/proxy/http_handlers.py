@@ -20,10 +20,11 @@ from balsad.client import Client
 from balsad.client.errors import CallTimeoutError
 from balsad.client.messages import WatchCreateRequest, WatchRequest
 from balsad.errors import PermissionDeniedError, RequestError
-from balsad.server.api import Handler, Mux, metrics_page, refuse
-from balsad.server.api.web.responses import OK, SERVICE_UNAVAILABLE, allows, health_json
+from balsad.server.api.web.info_handlers import metrics_page
+from balsad.server.api.web.mux import Mux
+from balsad.server.api.web.responses import OK, SERVICE_UNAVAILABLE, Handler, allows, health_json, refuse
 from balsad.server.observe.logs import get_logger
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 from balsad.server.transport.task_set import TaskSet
 
 if TYPE_CHECKING:

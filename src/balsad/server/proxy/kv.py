@@ -16,7 +16,8 @@ from balsad.server.proto import rpc_pb2
 from balsad.server.proxy.namespace import Namespace
 from balsad.server.proxy.range_cache import RangeCache
 from balsad.server.proxy.upstream import Upstream, end
-from balsad.server.transport import Call, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.rpc_server import RpcServer
 
 if TYPE_CHECKING:
     from balsad.server.observe.metrics import Metrics

@@ -31,7 +31,7 @@ from balsad.server.proxy.leasing_txns import REVOKE, Write, acquire, release, re
 from balsad.server.proxy.member_watches import MemberWatch, MemberWatches
 from balsad.server.proxy.namespace import Namespace
 from balsad.server.proxy.upstream import Done, Metadata, Upstream, metadata_of
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 from balsad.server.transport.task_set import TaskSet
 
 if TYPE_CHECKING:

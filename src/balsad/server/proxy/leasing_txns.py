@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from balsad.server.proto import rpc_pb2
 from balsad.server.proxy.leased_keys import Range
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 
 REVOKE: Final = b"REVOKE"
 OPERATIONS_MAX: Final = 128

@@ -24,8 +24,9 @@ from balsad.server.proxy.services import MEMBER_LIST, MemberList, register
 from balsad.server.proxy.settings import RECEIVED_BYTES_MAX, Settings
 from balsad.server.proxy.upstream import Upstream
 from balsad.server.proxy.watch import WatchStream
-from balsad.server.transport import DESCRIPTORS_RESERVED, Limits, RpcServer
+from balsad.server.transport.limits import DESCRIPTORS_RESERVED, Limits
 from balsad.server.transport.ports import bind, listen
+from balsad.server.transport.rpc_server import RpcServer
 
 if TYPE_CHECKING:
     from balsad.server.api.web.mux import Mux
@@ -119,7 +120,7 @@ def _member_channel(loop: asyncio.AbstractEventLoop, settings: Settings) -> Chan
 
 
 def _add_pprof(mux: Mux) -> None:
-    from balsad.server.api import pprof_pages
+    from balsad.server.api.web.pprof.handlers import pprof_pages
 
     for path, handler in pprof_pages().items():
         mux.add(path, handler)

@@ -17,7 +17,8 @@ from typing import Final
 from balsad.errors import UnknownError
 from balsad.server.proto import rpc_pb2
 from balsad.server.proxy.upstream import ForwardedStream, Upstream
-from balsad.server.transport import Call, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.rpc_server import RpcServer
 
 _PB: Final = "/etcdserverpb."
 PASSED: Final = (

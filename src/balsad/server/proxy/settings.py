@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from ssl import SSLContext
 
-from balsad.server.transport import ServerTls
+from balsad.server.transport.tls.server import ServerTls
 
 RECEIVED_BYTES_MAX = 4 << 20
 """Maximum size of a client's message: gRPC's default, as in etcd's proxy."""

@@ -17,7 +17,7 @@ from balsad.client.grpc_status import INTERNAL, OK, RESOURCE_EXHAUSTED, UNAVAILA
 from balsad.client.socket_protocol import Wire
 from balsad.client.stream import Stream
 from balsad.errors import RequestError
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 from balsad.server.transport.task_set import TaskSet
 
 PAUSE_BYTES: Final = 256 << 10

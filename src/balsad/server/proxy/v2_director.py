@@ -15,13 +15,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.go.errors import reason as reason_of
-from balsad.server.config import StartError, Url, parse_url
+from balsad.server.config.server_config import StartError
+from balsad.server.config.urls import Url, parse_url
 from balsad.server.observe.logs import get_logger
-from balsad.server.peer import PeerClient, PeerRequestError
+from balsad.server.peer.peer_client import PeerClient, PeerRequestError
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.env import Disk
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.env.protocols import Disk
 
 REFRESH_S: Final = 30.0
 """With at least this time between refreshes, a proxy without endpoints refreshes every second."""

@@ -15,19 +15,12 @@ from balsad.base.go.strings import is_decimal
 from balsad.server.api.web.responses import JSON, allows
 from balsad.server.observe.logs import get_logger
 from balsad.server.proxy.v2_director import Director, Endpoint
-from balsad.server.transport import (
-    AnswerReader,
-    BrokenAnswerError,
-    ClientConnection,
-    Dialer,
-    DialError,
-    go_error,
-    request_head,
-)
+from balsad.server.transport.http1_client import ClientConnection, Dialer, DialError, go_error, request_head
+from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
 
 if TYPE_CHECKING:
     from balsad.server.observe.metrics import Metrics
-    from balsad.server.transport import HttpRequest, HttpResponder
+    from balsad.server.transport.http import HttpRequest, HttpResponder
 
 READ_BYTES: Final = 64 << 10
 PAUSE_BYTES: Final = 256 << 10

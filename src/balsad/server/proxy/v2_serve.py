@@ -10,20 +10,25 @@ import os
 from typing import TYPE_CHECKING
 
 from balsad.base.go.errors import reason as reason_of
-from balsad.server.api import AccessController, Mux, metrics_page
-from balsad.server.config import ServerConfig, StartError
-from balsad.server.discovery import find_initial_cluster, find_members
+from balsad.server.api.web.access import AccessController
+from balsad.server.api.web.info_handlers import metrics_page
+from balsad.server.api.web.mux import Mux
+from balsad.server.config.server_config import ServerConfig, StartError
+from balsad.server.discovery.find import find_initial_cluster, find_members
 from balsad.server.env.systemd import notify
 from balsad.server.observe.logs import get_logger
 from balsad.server.observe.metrics import Metrics
-from balsad.server.peer import PeerClient, PeerTls
+from balsad.server.peer.peer_client import PeerClient
 from balsad.server.proxy.v2_director import ClusterFile, Director
 from balsad.server.proxy.v2_forward import Forwarder
-from balsad.server.transport import Dialer, RpcServer, ServerTls
+from balsad.server.transport.http1_client import Dialer
 from balsad.server.transport.ports import bind, listen
+from balsad.server.transport.rpc_server import RpcServer
+from balsad.server.transport.tls.peer import PeerTls
+from balsad.server.transport.tls.server import ServerTls
 
 if TYPE_CHECKING:
-    from balsad.server.env import Env
+    from balsad.server.env.protocols import Env
 
 _log = get_logger(__name__)
 

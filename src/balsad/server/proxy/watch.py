@@ -26,7 +26,7 @@ from balsad.server.proto import rpc_pb2
 from balsad.server.proxy.broadcasts import Ranges, Watcher
 from balsad.server.proxy.member_watches import STREAM_PROGRESS_ID
 from balsad.server.proxy.upstream import Exchange, Metadata, Upstream, metadata_of
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 
 RANGE: Final = "/etcdserverpb.KV/Range"
 PAUSE_BYTES: Final = 4 << 20

@@ -20,7 +20,7 @@ import contextlib
 import os
 from enum import Enum
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.storage.errors import StorageError, os_error
 
 

@@ -20,7 +20,7 @@ from typing import Final
 
 from balsad.base.checksum import crc32c
 from balsad.base.wire import WireError, read_uvarint, skip_field, uvarint
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.raft.codec import decode_snapshot, encode_snapshot
 from balsad.server.raft.messages import Snapshot
 from balsad.server.storage.errors import StorageError, os_error

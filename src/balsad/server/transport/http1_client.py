@@ -23,7 +23,7 @@ from balsad.server.transport.tls import handshake_errors
 from balsad.server.transport.tls.peer import CertificateRefusedError, make_client_context
 
 if TYPE_CHECKING:
-    from balsad.server.config import Url
+    from balsad.server.config.urls import Url
     from balsad.server.transport.tls.peer import PeerTls
 
 READ_BYTES: Final = 256 << 10

@@ -8,7 +8,8 @@ import socket
 from typing import Any, Final
 
 from balsad.base.go.errors import reason as reason_of
-from balsad.server.config import StartError, listen_port
+from balsad.server.config.server_config import StartError
+from balsad.server.config.urls import listen_port
 
 BACKLOG: Final = 65535
 """The kernel lowers this to net.core.somaxconn, which is what Go uses."""

@@ -279,10 +279,6 @@ class RpcServer:
         if self.held_bytes > self.limits.held_bytes_max >> 3:
             self.budget.enforce()
 
-    def make_room(self) -> None:
-        """An alias of `check_budget`, for compatibility."""
-        self.check_budget()
-
     @property
     def is_crowded(self) -> bool:
         """Whether clients have so much unread data that each gets a lower limit."""

@@ -7,24 +7,12 @@ from typing import TYPE_CHECKING
 from balsad.sim.checkers.converged import check_converged
 from balsad.sim.checkers.durable import check_durable
 from balsad.sim.checkers.lease import check_leases
-from balsad.sim.checkers.linearizable import Truth, check_linearizable
+from balsad.sim.checkers.linearizable import check_linearizable
 from balsad.sim.checkers.permission import check_permissions
 from balsad.sim.checkers.watch import check_watches
 
 if TYPE_CHECKING:
     from balsad.sim.history import History
-
-__all__ = [
-    "Truth",
-    "check_converged",
-    "check_durable",
-    "check_history",
-    "check_leases",
-    "check_linearizable",
-    "check_permissions",
-    "check_watches",
-    "judge",
-]
 
 
 def check_history(history: History) -> list[str]:
@@ -37,6 +25,3 @@ def check_history(history: History) -> list[str]:
     wrong += [f"durable: {sentence}" for sentence in check_durable(history, truth)]
     wrong += [f"converged: {sentence}" for sentence in check_converged(history)]
     return wrong
-
-
-judge = check_history  # An alias, for compatibility.

@@ -19,7 +19,8 @@ from balsad.balsadm.backup.coordination.claims import claim
 from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.formats.timeline import ClusterIdentity
 from balsad.balsadm.backup.full.run import Progress
-from balsad.balsadm.backup.restore_points.resolver import Request, resolve
+from balsad.balsadm.backup.restore_points.outcomes import Request
+from balsad.balsadm.backup.restore_points.resolver import resolve
 from balsad.balsadm.backup.restore_points.retention import Keep
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
 from balsad.balsadm.backup.verification.verify import drill_backup, fetch
@@ -27,7 +28,9 @@ from balsad.balsadm.base.problem import USAGE, Problem
 from balsad.client import Client
 from balsad.server.env.real import real_env
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
-from balsad.server.storage import Backend, DataDir, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
 from balsad.testing import Cluster, Member
 from tests.kit.balsadm.backup_kit import Clock, back_up, fill
 

@@ -25,7 +25,7 @@ def test_the_claim_of_a_dead_host_is_taken_over(flags, tmp_path, monkeypatch):
     with Member() as etcd:
         added = balsadm("-w", "json", "cluster", "add", "prod", "--endpoints", etcd.endpoint).json["result"]
         dead = claims.claim(target, added["id"], "dead-host:/spool", now, 86400)
-        answer = balsadm("-w", "json", "backup", "run", "--no-proof", "--target", target.url, *flags)
+        answer = balsadm("-w", "json", "backup", "run", "--no-restore-test", "--target", target.url, *flags)
 
     name = answer.json["result"]["name"]
     assert (answer.code, name != dead.backup) == (0, True)

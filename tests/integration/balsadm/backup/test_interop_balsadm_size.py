@@ -132,7 +132,7 @@ def test_backups_are_taken_read_and_restored(tmp_path: Path, monkeypatch: pytest
         assert changes["result"]["keys"] == [{"key": f"{TEAM}not-stored", "state": "added"}]
         shutil.rmtree(restored)
 
-        commands.run("backup verify --drill", "backup", "verify", "--drill", f"--target={target}")
+        commands.run("backup verify --restore-test", "backup", "verify", "--restore-test", f"--target={target}")
 
     assert not commands.over_bound(PODS)
 

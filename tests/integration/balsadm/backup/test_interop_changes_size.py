@@ -15,7 +15,7 @@ from balsad.balsadm.backup.catalog.segment_store import ChangeStore
 from balsad.balsadm.backup.changes.gathering import SegmentBuilder
 from balsad.balsadm.backup.formats.packing import make_packer
 from balsad.balsadm.backup.targets.directory import DirectoryTarget
-from balsad.client.codec import encode
+from balsad.client.encoding import encode
 from balsad.client.messages import Event, KeyValue, WatchResponse
 from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm

@@ -26,7 +26,7 @@ from balsad.balsadm.backup.catalog.archive import Archive
 from balsad.balsadm.backup.catalog.store import load_catalog
 from balsad.balsadm.backup.formats.times import TIME_TOLERANCE_MS
 from balsad.balsadm.backup.targets import open_target
-from balsad.balsadm.history import FileState
+from balsad.balsadm.history.file import FileState
 from tests.kit.balsadm.backup_places import PLACES, Place
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.certs.certificate_kinds import authority, issue

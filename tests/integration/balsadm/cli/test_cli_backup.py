@@ -45,16 +45,16 @@ def test_the_first_run_creates_the_directory_and_records_target_and_retention(co
 
 def test_a_one_off_target_does_not_replace_the_recorded_one(config: Path, tmp_path: Path) -> None:
     for name in ("one", "two"):
-        result = balsadm("backup", "run", "--no-proof", "--target", tmp_path / name)
+        result = balsadm("backup", "run", "--no-restore-test", "--target", tmp_path / name)
     assert f"Scheduled backups of prod still go to {tmp_path}/one." in result.out
     assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"]["target"] == f"{tmp_path}/one"
 
 
 def test_a_target_with_existing_backups_gets_no_default_retention(config: Path, tmp_path: Path) -> None:
     alone = config.read_text()
-    balsadm("backup", "run", "--no-proof", "--target", tmp_path / "one")
+    balsadm("backup", "run", "--no-restore-test", "--target", tmp_path / "one")
     config.write_text(alone)
-    result = balsadm("backup", "run", "--no-proof", "--target", tmp_path / "one")
+    result = balsadm("backup", "run", "--no-restore-test", "--target", tmp_path / "one")
 
     assert result.code == 0
     assert tomllib.loads(config.read_text())["clusters"]["prod"]["backup"] == {"target": f"{tmp_path}/one"}
@@ -64,7 +64,7 @@ def test_new_settings_are_merged_with_existing_ones(config: Path, tmp_path: Path
     config.write_text(
         config.read_text() + "# ours\n[clusters.prod.backup]\nexpect = { '/app/' = 1 } # one\n[clusters.b]\n"
     )
-    assert balsadm("-C", "prod", "backup", "run", "--no-proof", "--target", tmp_path / "one").code == 0
+    assert balsadm("-C", "prod", "backup", "run", "--no-restore-test", "--target", tmp_path / "one").code == 0
     noted = tomllib.loads(config.read_text())["clusters"]["prod"]["backup"]
     assert (noted["expect"], noted["target"]) == ({"/app/": 1}, f"{tmp_path}/one")
     assert "# one" in config.read_text()
@@ -72,16 +72,16 @@ def test_new_settings_are_merged_with_existing_ones(config: Path, tmp_path: Path
 
 def test_an_emptied_backup_directory_is_treated_as_an_unmounted_disk(tmp_path: Path) -> None:
     directory = tmp_path / "disk"
-    assert balsadm("backup", "run", "--no-proof", "--target", directory).code == 0
+    assert balsadm("backup", "run", "--no-restore-test", "--target", directory).code == 0
     shutil.rmtree(directory)
-    gone = balsadm("-w", "json", "backup", "run", "--no-proof")
+    gone = balsadm("-w", "json", "backup", "run", "--no-restore-test")
     directory.mkdir()
-    empty = balsadm("-w", "json", "backup", "run", "--no-proof")
+    empty = balsadm("-w", "json", "backup", "run", "--no-restore-test")
 
     assert [result.json["findings"][0]["id"] for result in (gone, empty)] == ["no-folder", "target-empty"]
     assert list(directory.iterdir()) == []
     assert balsadm("backup", "check").code == 0
-    assert balsadm("backup", "run", "--no-proof").code == 0
+    assert balsadm("backup", "run", "--no-restore-test").code == 0
 
 
 def test_check_reports_missing_store_capabilities(config: Path) -> None:
@@ -105,7 +105,7 @@ def test_check_reports_missing_store_capabilities(config: Path) -> None:
 def test_settings_that_cannot_be_saved_are_reported(config: Path, tmp_path: Path) -> None:
     before = config.read_text()
     config.chmod(0o444)
-    result = balsadm("-w", "json", "backup", "run", "--no-proof", "--target", tmp_path / "one")
+    result = balsadm("-w", "json", "backup", "run", "--no-restore-test", "--target", tmp_path / "one")
 
     assert (result.code, config.read_text()) == (0, before)
     assert f'clusters.prod.backup = {{ target = "{tmp_path}/one", keep = ' in result.error

@@ -38,7 +38,7 @@ def test_members_are_offered():
 
 
 def test_backups_are_offered():
-    name = balsadm("backup", "run", "--no-proof", "-w", "json").json["result"]["name"]
+    name = balsadm("backup", "run", "--no-restore-test", "-w", "json").json["result"]["name"]
     assert offered("restore", "") == ["latest", name]
     assert offered("get", "--at", "backup:2") == [f"backup:{name}"]
 

@@ -21,7 +21,7 @@ def test_a_dry_run_writes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     with Member() as member:
         member.put("/app/key", "old")
         assert balsadm("cluster", "add", "prod", "--endpoints", member.endpoint).code == 0
-        assert balsadm("backup", "run", "--no-proof").code == 0
+        assert balsadm("backup", "run", "--no-restore-test").code == 0
         member.put("/app/key", "new")
         before = files(tmp_path), balsadm("-w", "json", "status").json["result"]["revision"]
         printed = "--print", out, "--members", "m1=http://127.0.0.1:1"

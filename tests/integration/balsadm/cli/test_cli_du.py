@@ -38,7 +38,7 @@ def member(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Member]:
 def test_the_cluster_and_its_backup_give_the_same_sizes_and_writes() -> None:
     assert balsadm("backup", "run").code == 0
 
-    for source in ((), ("--backup", "latest")):
+    for source in ((), ("--at", "backup:latest")):
         result = balsadm("du", *source, "-w", "json").json["result"]
 
         assert result["prefixes"] == [PODS, LEASES, FLAT, DELETED]
@@ -93,11 +93,11 @@ def test_the_history_of_deleted_keys_is_not_blamed_on_a_current_prefix(member: M
         client.kv.delete("/batch/", prefix=True)
     assert balsadm("backup", "run").code == 0  # also commits the backend
 
-    live, stored = (balsadm("du", *source, "-w", "json").json["result"] for source in ((), ("--backup", "latest")))
+    live, stored = (balsadm("du", *source, "-w", "json").json["result"] for source in ((), ("--at", "backup:latest")))
 
     for result in (live, stored):
         parts = dict(result["file"])
         assert parts.pop("size") == sum(parts.values())
         assert "responsible" not in result
     assert min(live["file"]["other"], stored["file"]["history"]) >= 3_000_000
-    assert "of which /batch/ has 3.0 MB" in balsadm("du", "--backup", "latest", "--lang", "en").out
+    assert "of which /batch/ has 3.0 MB" in balsadm("du", "--at", "backup:latest", "--lang", "en").out

@@ -384,7 +384,7 @@ def test_latest_selects_a_backup_of_the_selected_cluster(tmp_path: Path) -> None
         for member, value in ((one, "1"), (other, "2")):
             member.put("/app", value)
             connection = ["--endpoints", member.endpoint, "--target", tmp_path / "backups"]
-            assert balsadm("backup", "run", "--no-proof", *connection).code == 0
+            assert balsadm("backup", "run", "--no-restore-test", *connection).code == 0
         found = balsadm(
             "get", "/app", "--at=backup:latest", "--target", tmp_path / "backups", "--endpoints", one.endpoint
         )

@@ -20,7 +20,7 @@ from balsad.testing import Member
 from tests.kit.balsadm.balsadm_kit import balsadm
 
 pytestmark = pytest.mark.slow
-EVERY = ("backup", "run", "--every", "1s", "--no-proof", "--command-timeout", "5s")
+EVERY = ("backup", "run", "--every", "1s", "--no-restore-test", "--command-timeout", "5s")
 
 
 @pytest.fixture

@@ -68,7 +68,7 @@ def failure(*words, code):
 
 
 def back_up(*words, code=0):
-    return run("backup", "run", "--no-proof", *words, code=code)
+    return run("backup", "run", "--no-restore-test", *words, code=code)
 
 
 def policy_in(config):
@@ -173,7 +173,7 @@ def test_a_comparison_of_nothing_fails(etcd):
     etcd.put("/app/b", "2")
     back_up()
     assert failure("backup", "verify", "--changes", code=1) == "changes-not-stored"
-    assert failure("backup", "verify", "--changes", "--drill", code=2) == "flag-without-effect"
+    assert failure("backup", "verify", "--changes", "--restore-test", code=2) == "flag-without-effect"
     assert failure("restore", "latest", "--prefix=/ap/", "--yes", code=2) == "prefix-not-in-source"
     assert failure("restore", "latest", "--prefix=/ap/", "--delete-new", "--yes", code=2) == "prefix-not-in-source"
 
@@ -196,7 +196,7 @@ def test_a_flag_is_rejected_if_ignoring_it_would_change_the_result(command):
     [
         "restore latest --to-dir out --delete-new",
         "restore latest --to-dir out --only=m1",
-        "backup run --no-proof --read-all",
+        "backup run --no-restore-test --read-all",
         "backup schedule --print cron --secret=backups",
         "backup show latest --identity=key",
         "backup prune --identity=key",
@@ -213,7 +213,7 @@ def test_a_harmless_flag_is_accepted_with_a_warning(command):
 
 def test_a_key_is_checked_against_the_backups(config, tmp_path, recipient):
     # The guard puts its flags before the subcommand.
-    unencrypted = run("--identity", "key", "backup", "run", "--no-proof", "--target=one")
+    unencrypted = run("--identity", "key", "backup", "run", "--no-restore-test", "--target=one")
     assert "identity-without-recipient" in [finding["id"] for finding in unencrypted["findings"]]
     assert not back_up("--identity=key", f"--recipient={recipient}")["findings"]
     (tmp_path / "other").write_text(new_identity()[0])

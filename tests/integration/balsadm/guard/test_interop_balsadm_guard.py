@@ -16,23 +16,11 @@ from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.guard_process import running_guard
 from tests.kit.fakes.webhook import Webhook
 from tests.kit.hosts.recover_hosts import operated
-from tools.upgrade_stubs import write_stubs
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 ROOT = Path(__file__).parents[4]
+LAST_RELEASE = "571c258c"
 BALSADM = (sys.executable, "-P", "-c", "from balsad.balsadm.cli import main; main()")
-OLD_QUICK_GUARD = """
-from balsad.ctl.balsadm.frame import Run
-from balsad.ctl.balsadm.guard import stay, ways_of
-from balsad.ctl.balsadm.tree import make_root
-from balsad.ctl.console import Console
-from balsad.guard.history import Pace
-from balsad.texts import Texts
-command, rest = make_root().find(["guard"])
-command.merged_flags.parse(rest)
-run = Run(command, Console(1, 2), Texts("en"), "guard")
-stay(run, ways_of(run), Pace(look_s=3.0, second_look_s=1.0))
-"""
 
 
 @pytest.fixture
@@ -153,7 +141,6 @@ def test_a_cluster_that_was_replaced_is_reported_and_archived_while_idle(hook, t
 def install(site, source):
     """Replace the package as pip does with a wheel."""
     shutil.copytree(source, site / "new", ignore=shutil.ignore_patterns("__pycache__"))
-    write_stubs(site / "new")
     if (site / "balsad").exists():
         (site / "balsad").rename(site / "old")
     (site / "new").rename(site / "balsad")
@@ -171,9 +158,8 @@ def test_a_guard_restarts_itself_after_an_upgrade(config, tmp_path):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("actions", ["", 'member = "always"'], ids=["alerts", "actions"])
-@pytest.mark.parametrize("release", ["ce9d24df", "98a4ed6d"])
-def test_a_guard_of_an_earlier_release_survives_an_upgrade(release, actions, hook, tmp_path, monkeypatch):
-    archive = subprocess.run(["git", "archive", f"{release}:src"], cwd=ROOT, capture_output=True, check=False)
+def test_a_guard_of_the_last_release_survives_an_upgrade(actions, hook, tmp_path, monkeypatch):
+    archive = subprocess.run(["git", "archive", f"{LAST_RELEASE}:src"], cwd=ROOT, capture_output=True, check=False)
     if archive.returncode:
         pytest.skip("the git history with the first release is not available")
     site, target = tmp_path / "site", tmp_path / "target"
@@ -185,19 +171,18 @@ def test_a_guard_of_an_earlier_release_survives_an_upgrade(release, actions, hoo
     with operated(tmp_path, "3.5", monkeypatch) as cluster:
         append(cluster.config, f'[clusters.prod.backup]\ntarget = "{target}"\n{hook.toml()}')
         append(cluster.config, f"[clusters.prod.guard.actions]\n{actions}\n")
-        with running_guard(
-            tmp_path / "guard", (sys.executable, "-P", "-c", OLD_QUICK_GUARD), PYTHONPATH=str(site)
-        ) as guard:
+        with running_guard(tmp_path / "guard", PYTHONPATH=str(site)) as guard:
             guard.wait(lambda: "Full backup" in guard.log())
             guard.wait_for_checks()
             install(site, Path(balsad.__file__).parent)
+            guard.wait(lambda: guard.log().count("Guarding prod.") == 2)
             guard.wait_for_checks(2)
 
             cluster[2].kill()
             guard.wait(lambda: ("member-down", "m3", "found") in hook.events())
             # A backup that is running would create the directory again.
             guard.wait(lambda: guard.log().rfind("Full backup") > guard.log().rfind("Taking a full backup"))
-            target.rename(tmp_path / "unmounted")  # a finding that the first release does not know
+            target.rename(tmp_path / "unmounted")
             guard.wait(lambda: any("target" in id + about for id, about, _ in hook.events()))
             guard.wait_for_checks(2)
         assert "Traceback" not in guard.log()

@@ -7,7 +7,8 @@ from typing import Any
 import pytest
 
 from balsad.balsadm.cluster.paging import PAGE_BYTES
-from balsad.balsadm.history import LiveState, differences
+from balsad.balsadm.history.changes import differences
+from balsad.balsadm.history.live import LiveState
 from balsad.client import Client, put_request
 from balsad.client.errors import error_of
 from balsad.errors import Code

@@ -19,7 +19,8 @@ from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.raft.messages import ConfState
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.balsadm.damage import flip_byte, zero_pages
 from tests.kit.balsadm.snapshot_files import make_db, make_snapshot

@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.history import FileState
 from balsad.balsadm.history.data_dir import readable_part
+from balsad.balsadm.history.file import FileState
 from balsad.balsadm.history.salvage import BaseKind, Salvaged, salvage, salvage_all
 from balsad.balsadm.history.verifier import verify_source
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.operations.member_data.db_metadata import membership_in
+from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.stored_keys import (
@@ -32,8 +32,11 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.raft.messages import Entry, EntryType, HardState
-from balsad.server.storage import Backend, Wal, WalOptions, WalSnapshot, schema
-from balsad.server.storage.wal import NO_SYNC
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.wal.options import NO_SYNC, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.balsadm.damage import PAGE_BYTES, flip_byte, zero_pages
 
 KEYS = [b"/k/%03d" % number for number in range(40)]
@@ -171,7 +174,7 @@ def test_a_missing_db_is_rebuilt_with_its_members(data: Path) -> None:
     (data / DB).unlink()
     result, keys = salvaged(data)
     assert (result.base, bool(result.loss), keys) == (BaseKind.EMPTY, False, KEYS)
-    assert membership_in(str(data.parent / "out.db")).names == ["default"]
+    assert members_and_zombies(str(data.parent / "out.db"))[0].names == ["default"]
 
 
 def test_a_missing_log_is_a_possible_loss(data: Path) -> None:

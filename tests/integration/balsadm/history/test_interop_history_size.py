@@ -11,7 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.balsadm.history import FileState, LiveState, Version
+from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.live import LiveState
+from balsad.balsadm.history.state import Version
 from balsad.client import Client
 from tests.kit.processes.large_store import key_of, make_data_dir, write_db
 from tests.kit.processes.servers import real, start

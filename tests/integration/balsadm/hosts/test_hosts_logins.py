@@ -6,9 +6,9 @@ import pytest
 
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.typed_logins import TYPED_LOGINS, TypedLogin
-from balsad.balsadm.hosts.transport.interface import LOGIN, HostUnreachable
+from balsad.balsadm.hosts.transport.interface import LOGIN, HostFailed, HostUnreachable
 from balsad.balsadm.hosts.transport.logins import JumpError, refusal_of
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.ssh_config import SshDestination, accounts
 from balsad.balsadm.hosts.transport.ssh_master import LoginError
 from balsad.balsadm.hosts.transport.trial_logins import REFUSAL_S, TrialLogins

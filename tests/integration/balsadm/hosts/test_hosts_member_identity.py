@@ -16,10 +16,11 @@ from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.zombies import find_zombies
 from balsad.balsadm.hosts import detection
 from balsad.balsadm.hosts.detection import survey_host
-from balsad.balsadm.hosts.inspection import find_host, inspect_installation, reinspect, surveying_once
+from balsad.balsadm.hosts.inspection import find_host, inspect_installation, reinspect
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.processes import process_questions
+from balsad.balsadm.hosts.survey_cache import surveying_once
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.client.messages import Member, ResponseHeader, StatusResponse
 from tests.kit.hosts.described import described_hosts

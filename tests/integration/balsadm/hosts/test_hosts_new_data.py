@@ -16,7 +16,7 @@ from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.owner_records import recorded_owner
-from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.transport.interface import HostFailed
 from tests.kit.programs.fake_etcd import running
 from tests.kit.samples import FORMAT_SAMPLES
 

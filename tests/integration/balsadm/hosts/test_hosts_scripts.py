@@ -14,7 +14,8 @@ import balsad
 from balsad.balsadm.hosts import directories, files, placement, usage
 from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.script import Script
 from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
 from tests.kit.programs.fake_etcd import running

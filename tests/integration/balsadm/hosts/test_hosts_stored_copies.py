@@ -18,7 +18,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import SkipReason, StoredFile, fetched, list_copies, select_files
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.hosts.toolboxes import TOOLBOXES, use_toolbox
 from tests.kit.processes import sandbox
 from tests.kit.waiting import wait_until

@@ -8,8 +8,8 @@ import pytest
 
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.transport.connection import Connection, ConnectionPool, Interrupted, Request
-from balsad.balsadm.hosts.transport.interface import reusing_shells
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostTimeout, Machine, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostTimeout, reusing_shells
+from balsad.balsadm.hosts.transport.machine import Machine, on_all
 from balsad.balsadm.hosts.transport.script import Script
 
 HERE = Machine("", "m1")

@@ -9,7 +9,8 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.member_files.positions import read_positions

@@ -93,7 +93,7 @@ def test_what_cannot_be_made_again_is_named_with_the_way_out(command, step, dama
     with operated(tmp_path, "3.6", monkeypatch, size=1) as cluster:
         cluster.put("load/1", "kept")
         target = f"--target={tmp_path}/backups"
-        assert balsadm("backup", "run", target, "--no-proof").code == 0
+        assert balsadm("backup", "run", target, "--no-restore-test").code == 0
         kill_before_step(step, *(["restore", "latest", target] if command == "restore" else ["recover", "space"]))
         damage_work_files(cluster, damage)
 

@@ -29,7 +29,8 @@ from balsad.client.maintenance import Maintenance
 from balsad.client.sync import Client
 from balsad.errors import PermissionDeniedError
 from balsad.server.env.real import UnsyncedDisk
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.integration.server.core.test_interop_corruption import tamper
 from tests.kit.balsadm.balsadm_kit import balsadm
 from tests.kit.hosts.recover_hosts import Host, Hosts, operated

@@ -25,7 +25,7 @@ from balsad.balsadm.hosts import data_transfer
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.staging import Upload
 from balsad.balsadm.hosts.supervisors.shell import ShellSupervisor
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.operations.engine import gate, observation, verification
 from balsad.balsadm.operations.engine.host_lock import LockedError

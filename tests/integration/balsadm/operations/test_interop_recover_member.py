@@ -143,7 +143,7 @@ def test_a_member_that_formed_its_own_cluster_is_not_used_as_a_source(
         cluster.leader(cluster[1], cluster[2])  # m1 may have been their leader
 
         reports = [balsadm("-w", "json", "status").json for _ in range(3)]
-        saved = balsadm("-w", "json", "backup", "run", "--from", stray.name)
+        saved = balsadm("-w", "json", "backup", "run", "--member", stray.name)
         done = balsadm("recover", "member", stray.name, "--yes")
 
         assert {len(report["result"]["members"]) for report in reports} == {3}

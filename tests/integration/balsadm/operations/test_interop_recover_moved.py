@@ -59,7 +59,7 @@ def test_a_backup_is_restored_to_new_addresses(tmp_path: Path, monkeypatch: pyte
     with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
         old = cluster[0]
         cluster.put("load/key", "1")
-        assert balsadm("backup", "run", "--no-proof").code == 0
+        assert balsadm("backup", "run", "--no-restore-test").code == 0
         old.kill()
         new = new_host(cluster, old)
         try:

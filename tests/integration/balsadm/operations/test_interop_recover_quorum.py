@@ -105,7 +105,7 @@ def test_a_whole_cluster_is_restored_from_a_backup(kind: str, tmp_path: Path, mo
         before.wait()
         before.end()
         load = Load(cluster, "meanwhile")
-        saved = balsadm("backup", "run", "--no-proof")
+        saved = balsadm("backup", "run", "--no-restore-test")
         cluster.put("load/later", "lost")
         for host in cluster.hosts:
             host.kill()
@@ -155,9 +155,9 @@ def test_a_restore_ends_the_discarded_timeline_and_never_reuses_revisions(
 ) -> None:
     with operated(tmp_path, "3.5", monkeypatch, size=1) as cluster:
         cluster.put("key", "good")
-        good = balsadm("backup", "run", "--no-proof", "-w", "json").json["result"]
+        good = balsadm("backup", "run", "--no-restore-test", "-w", "json").json["result"]
         cluster.put("key", "bad")
-        assert balsadm("backup", "run", "--no-proof").code == 0
+        assert balsadm("backup", "run", "--no-restore-test").code == 0
         plan = balsadm("restore", "--at", good["revision"], "--dry-run").out
         assert f"revision {good['revision']} of timeline 1" in plan
 
@@ -180,7 +180,7 @@ def test_a_cluster_that_restarted_empty_is_recognized_by_its_members(
     """Its new id is no reason to refuse, but keys would be: then it may be another cluster at the same addresses."""
     with operated(tmp_path, "mixed", monkeypatch) as cluster:
         cluster.put("load/key", "kept")
-        status = balsadm("backup", "run", "--no-proof")
+        status = balsadm("backup", "run", "--no-restore-test")
         assert status.code == 0, status.error
         cluster.note_id()
         cluster.begin_anew("--initial-cluster-token=again")
@@ -239,7 +239,7 @@ def test_a_read_only_cluster_file_does_not_hide_a_completed_restore(
     """The new cluster ID cannot be saved. Exit code 3 would say that nothing was changed."""
     with operated(tmp_path, "balsad", monkeypatch, size=1) as cluster:
         cluster.note_id()
-        assert balsadm("backup", "run", "--no-proof").code == 0
+        assert balsadm("backup", "run", "--no-restore-test").code == 0
         before = cluster.config.read_text()
         cluster.config.chmod(0o444)
 

@@ -53,7 +53,7 @@ def test_latest_is_refused_once_a_recovery_has_saved_newer_writes(cluster: Hosts
         assert recovered.code == 0, recovered.error
         return balsadm("restore", "latest", "--dry-run")
 
-    assert balsadm("backup", "run", "--no-proof").code == 0
+    assert balsadm("backup", "run", "--no-restore-test").code == 0
     assert restore_after_recovery().code == 0
     cluster.put("newer", "value")
     result = restore_after_recovery()

@@ -26,7 +26,8 @@ from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
 from balsad.errors import NoLeaderError, RequestError
 from balsad.server.env.real import UnsyncedDisk
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.integration.balsadm.operations.test_interop_recover_quorum import wait_until_members_are_stored
 from tests.integration.balsadm.operations.test_recover_v2_keys import v2
 from tests.kit.balsadm.balsadm_kit import balsadm

@@ -14,7 +14,7 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.invocation import recovery
 from balsad.balsadm.operations.certs.peer_trust import require_mutual_trust
 from balsad.balsadm.operations.engine.joining import refuse_dropped_writes
-from balsad.balsadm.operations.member_data.db_metadata import membership_in
+from balsad.balsadm.operations.member_data.db_metadata import members_and_zombies
 from balsad.balsadm.operations.rebuild.planning import old_hosts as rebuild_hosts
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.client.client import Client as AsyncClient
@@ -56,7 +56,7 @@ def test_a_promoted_member_of_etcd_351_is_a_voter_with_its_name(tmp_path, monkey
             assert ([member.name for member in position.members].count("m2"), len(position.voters)) == (1, 2)
 
         survivor.stop()
-        in_db_alone = membership_in(f"{survivor.data_dir}/member/snap/db").members
+        in_db_alone = members_and_zombies(f"{survivor.data_dir}/member/snap/db")[0].members
         assert [member.is_learner for member in in_db_alone] == [False, False]
 
 

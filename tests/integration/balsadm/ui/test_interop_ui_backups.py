@@ -57,7 +57,7 @@ def test_sigterm_removes_the_restored_databases(tmp_path: Path, monkeypatch: pyt
     monkeypatch.setenv("BALSAD_STATE_DIR", str(tmp_path / "state"))
     with start(real(), tmp_path / "data") as member:
         assert balsadm("cluster", "add", "test", "--endpoints", member.client_url).code == 0
-        assert balsadm("backup", "run", "--no-proof", "--target", tmp_path / "backups").code == 0
+        assert balsadm("backup", "run", "--no-restore-test", "--target", tmp_path / "backups").code == 0
         with balsadm_ui(tmp_path, end=signal.SIGTERM) as pages:
             cookie = pages.log_in()
             wait_until(

@@ -9,9 +9,12 @@ import pytest
 
 from balsad.client.grpc_status import Status
 from balsad.errors import Code, DeadlineExceededError, RequestError, RequestTimedOutError
-from balsad.server.api import Gateway, register_concurrency
+from balsad.server.api.concurrency.services import register_concurrency
+from balsad.server.api.gateway.handlers import Gateway
 from balsad.server.api.loopback import Loopback
-from balsad.server.transport import Call, HttpRequest, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.http import HttpRequest
+from balsad.server.transport.rpc_server import RpcServer
 from tests.kit.clusters.server_kit import in_loop
 from tests.kit.waiting import async_wait_until
 

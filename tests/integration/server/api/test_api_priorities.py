@@ -14,7 +14,8 @@ import pytest
 from balsad.server.api.http_lanes import classify_http
 from balsad.server.api.mount import mount
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Limits, RpcServer
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.rpc_server import RpcServer
 from tests.kit.clusters.server_kit import in_loop, running, until
 from tests.kit.fakes.wire import RawClient, RawHttp1, Toy, window_update
 

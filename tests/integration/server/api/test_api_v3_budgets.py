@@ -9,12 +9,12 @@ import pytest
 
 from balsad.base.wire import bytes_field
 from balsad.errors import Code
-from balsad.server.api import register_services
 from balsad.server.api.gateway.jsonpb import render
 from balsad.server.api.gateway.transcoder import Transcoder
+from balsad.server.api.v3 import register_services
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Limits
+from balsad.server.transport.limits import Limits
 from tests.kit.clusters.server_kit import in_loop, running
 from tests.kit.fakes.wire import RawClient, Toy, settings, window_update
 

@@ -20,17 +20,19 @@ from balsad.errors import (
     TooManyOpsError,
     ValueProvidedError,
 )
-from balsad.server.api import register_concurrency, register_services
+from balsad.server.api.concurrency.services import register_concurrency
 from balsad.server.api.gateway.dialects import Dialect, GatewayV1, GatewayV2
 from balsad.server.api.gateway.go_scan import GoJsonError
 from balsad.server.api.gateway.handlers import _read_messages
 from balsad.server.api.gateway.routes import ROUTES
+from balsad.server.api.v3 import register_services
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.core.kv.checks import check_operation, check_txn
 from balsad.server.core.kv.requests import put_of, txn_of
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Headers, RpcServer
+from balsad.server.transport.methods import Headers
+from balsad.server.transport.rpc_server import RpcServer
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 from tests.kit.fakes.bolt_disks import MappingDisk
 

@@ -15,7 +15,7 @@ from balsad.server.api.v3 import maintenance as maintenance_api
 from balsad.server.api.v3 import watch as watch_api
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.require_leader import FORGET_AT, LeaderRequiredStreams
-from balsad.server.auth import encode_hash, hash_password, new_salt
+from balsad.server.auth.passwords import encode_hash, hash_password, new_salt
 from balsad.server.config.build_info import is_compiled
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters.server_kit import Clock, Running, in_loop, new_call, running

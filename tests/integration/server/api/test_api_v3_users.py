@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from balsad.server.api.v3 import register_services
-from balsad.server.auth import encode_hash, hash_password, new_salt
-from balsad.server.config import TlsConfig
+from balsad.server.auth.passwords import encode_hash, hash_password, new_salt
+from balsad.server.config.server_config import TlsConfig
 from balsad.server.proto import auth_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import RpcServer
+from balsad.server.transport.rpc_server import RpcServer
 from tests.kit.clusters.server_kit import Running, in_loop, running, until
 from tests.kit.fakes.wire import RawClient
 

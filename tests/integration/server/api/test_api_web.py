@@ -12,12 +12,14 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from balsad.server.api.web import Handler, ProgressStatus, RaftStatus, client_handler, monitoring_handler
 from balsad.server.api.web.access import host_name
+from balsad.server.api.web.backend import ProgressStatus, RaftStatus
+from balsad.server.api.web.handler import client_handler, monitoring_handler
 from balsad.server.api.web.mux import Mux, clean_path
-from balsad.server.config import ServerConfig
-from balsad.server.observe import Metrics
-from balsad.server.transport import HttpRequest
+from balsad.server.api.web.responses import Handler
+from balsad.server.config.server_config import ServerConfig
+from balsad.server.observe.metrics import Metrics
+from balsad.server.transport.http import HttpRequest
 from tests.kit.checkers.real_metrics import real_member
 from tests.kit.waiting import TIMEOUT_S
 

@@ -11,7 +11,8 @@ import pytest
 from balsad.server.env.real import real_env
 from balsad.server.proto import auth_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.clients.auth_calls import AuthCalls, connect
 from tests.kit.processes.servers import Program, balsad, copy_data_dir, fetch, program, programs, real, real_34, start
 

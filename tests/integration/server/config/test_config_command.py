@@ -16,7 +16,7 @@ import pytest
 
 from balsad import __version__
 from balsad.__main__ import main
-from balsad.server.config import ServerConfig, StartError
+from balsad.server.config.server_config import ServerConfig, StartError
 
 served: list[ServerConfig] = []
 

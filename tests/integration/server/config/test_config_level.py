@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import ServerConfig
 from balsad.server.config.load import Loaded, load
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6, LEVELS
 from tests.kit.judges import release
 

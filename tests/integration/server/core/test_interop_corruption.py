@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import real_env
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.clusters.clusters import Cluster, cluster
 from tests.kit.processes.servers import Program, balsad, real
 

@@ -11,19 +11,21 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from balsad.errors import RequestTimedOutError, UnknownError
-from balsad.server.auth import Identity
+from balsad.server.auth.identity import Identity
 from balsad.server.core.apply.put_entry import PUT_TAG, TXN_TAG, WriteReader
 from balsad.server.core.kv.requests import put_of, txn_of
 from balsad.server.core.log.propose import Pending
 from balsad.server.core.maintenance.publish import v2_put
 from balsad.server.core.member import Member
 from balsad.server.env.real import RealDisk
-from balsad.server.membership import Attributes, encode_attributes, encode_member, encode_promotion
-from balsad.server.membership import Member as ClusterMember
+from balsad.server.membership.member import Attributes, encode_attributes, encode_member, encode_promotion
+from balsad.server.membership.member import Member as ClusterMember
 from balsad.server.proto import membership_pb2, raft_internal_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import ConfChange, ConfChangeType, Entry, EntryType, HardState, codec
-from balsad.server.storage.wal import Wal, WalSnapshot
+from balsad.server.raft import codec
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType, HardState
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.clusters.server_kit import in_loop, still
 from tests.kit.fakes.bolt_disks import MappingDisk
 

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import StartError
-from balsad.server.membership import Member as ClusterMember
+from balsad.server.config.server_config import StartError
+from balsad.server.membership.member import Member as ClusterMember
 from balsad.server.offline.migrate import migrate
 from balsad.server.proto import rpc_pb2
-from balsad.server.v2store import Request, encode_request
+from balsad.server.v2store.requests import Request, encode_request
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 

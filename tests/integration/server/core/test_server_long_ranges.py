@@ -12,7 +12,7 @@ from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
 from balsad.server.core.kv.ranges import LargeResponseCache, execute_range
 from balsad.server.core.reads.long_ranges import LongRanges
-from balsad.server.mvcc import RangeJob
+from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running

@@ -16,7 +16,7 @@ from balsad.server.core.kv import execute, sliced
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.requests import txn_of
 from balsad.server.core.kv.responses import delete_response, inner_header
-from balsad.server.mvcc import RangeJob
+from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.integration.server.core.test_server_long_ranges import KEYS, SLICE, filled, write
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running

@@ -12,10 +12,10 @@ import pytest
 from balsad.errors import RequestError
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.kv import KvApi
-from balsad.server.membership import Member
+from balsad.server.membership.member import Member
 from balsad.server.mvcc.event import WatchBatch
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.v2store import Request, encode_request
+from balsad.server.v2store.requests import Request, encode_request
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 

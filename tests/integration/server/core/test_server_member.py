@@ -21,8 +21,10 @@ from balsad.server.core.timers import Timers
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import Message, MessageType
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.raft.messages import Message, MessageType
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import WAIT_S, Clock, FakeCall, Running, config_of, in_loop, new_call, running, until
 from tests.kit.fakes.bolt_disks import MappingDisk

@@ -10,7 +10,8 @@ from balsad.server.core.kv.requests import KEY_COST, txn_of
 from balsad.server.core.maintenance.alarms import Alarms
 from balsad.server.core.maintenance.quota import DEFAULT_BYTES, Quota
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.clients.quota_requests import NO_SPACE, cases
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running, still

@@ -7,10 +7,10 @@ from pathlib import Path
 from balsad.server.core.log.propose import Pending
 from balsad.server.core.peer_links import NoPeers
 from balsad.server.core.snapshots import retention
-from balsad.server.membership import Member, encode_member
+from balsad.server.membership.member import Member, encode_member
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import ConfChange, ConfChangeType, Message, MessageType
-from balsad.server.storage import BackendSnapshot
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Message, MessageType
+from balsad.server.storage.bolt.snapshot import BackendSnapshot
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 

@@ -16,12 +16,13 @@ import grpc
 import pytest
 
 from balsad.main import run
-from balsad.server.config import ServerConfig, StartError
+from balsad.server.config.server_config import ServerConfig, StartError
 from balsad.server.config.urls import parse_url
 from balsad.server.core.reads.long_ranges import LongRanges
-from balsad.server.env import Disk, Env
+from balsad.server.env.protocols import Disk, Env
 from balsad.server.env.real import RealClock, RealDisk, RealRandom
-from balsad.server.storage import Backend, StorageError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.clients.v3 import connect
 from tests.kit.clusters.server_kit import WAIT_S, config_of, in_loop, until
 from tests.kit.fakes.bolt_disks import FaultyDisk

@@ -12,15 +12,16 @@ import pytest
 
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.maintenance import MaintenanceApi
-from balsad.server.config import load
+from balsad.server.config.load import load
 from balsad.server.core.snapshots import taking as snapshots
 from balsad.server.core.snapshots.tree_saves import TreeSaves
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.storage import DefragJob, defrag
+from balsad.server.storage import defrag
 from balsad.server.storage.bolt import digest
+from balsad.server.storage.defrag import DefragJob
 from balsad.server.storage.wal.sync_choice import SyncChoice
-from balsad.server.v2store import SaveJob, save
+from balsad.server.v2store.saved import SaveJob, save
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 

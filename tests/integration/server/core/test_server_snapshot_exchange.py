@@ -15,12 +15,17 @@ from balsad.server.core.peer_links import NoPeers
 from balsad.server.core.snapshots.disposal import AT_ONCE, Disposal
 from balsad.server.core.snapshots.preparation import Preparation
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import WatchBatch
+from balsad.server.mvcc.event import WatchBatch
 from balsad.server.observe.logs import _fields
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import ConfState, Entry, Message, MessageType, Snapshot
-from balsad.server.storage import Backend, BackendSnapshot, Snapshotter, schema
-from balsad.server.v2store import Store, recover, save
+from balsad.server.raft.messages import ConfState, Entry, Message, MessageType, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.snapshot import BackendSnapshot
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 

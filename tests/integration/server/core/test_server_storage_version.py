@@ -10,7 +10,8 @@ import pytest
 
 from balsad.server.api.v3.interceptor import Interceptor
 from balsad.server.api.v3.maintenance import MaintenanceApi
-from balsad.server.membership import Downgrade, Version
+from balsad.server.membership.member_stores import Downgrade
+from balsad.server.membership.versions import Version
 from balsad.server.offline.db_store import storage_version
 from balsad.server.proto import rpc_pb2
 from balsad.server.storage import schema

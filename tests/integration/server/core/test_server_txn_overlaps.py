@@ -11,7 +11,7 @@ from balsad.errors import DuplicateKeyError
 from balsad.server.core.kv.overlaps import check_overlaps
 from balsad.server.core.kv.requests import DELETE, PUT, TXN, Operation, Txn
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import Entry, EntryType
+from balsad.server.raft.messages import Entry, EntryType
 from tests.kit.clusters.server_kit import in_loop, still
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from balsad.server.peer.codec import frame_message
-from balsad.server.raft import Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
+from balsad.server.raft.messages import Message, MessageType, Snapshot
 from tests.integration.server.peer.test_interop_peer_refusals import ask, raw
 from tests.kit.judges import judge
 from tests.kit.processes.servers import Program, balsad, fetch, start

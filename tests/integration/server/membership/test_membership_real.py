@@ -10,26 +10,32 @@ from pathlib import Path
 import pytest
 
 from balsad.errors import MemberNotFoundError
-from balsad.server import v2store
 from balsad.server.env.real import real_env
-from balsad.server.membership import (
+from balsad.server.membership.cluster import Cluster, peer_text
+from balsad.server.membership.ids import cluster_id, format_id, member_id
+from balsad.server.membership.member import (
     Attributes,
-    Cluster,
     Member,
-    Version,
-    cluster_id,
     decode_attributes,
     decode_context,
     encode_member,
     encode_members,
     encode_promotion,
-    format_id,
-    member_id,
-    peer_text,
 )
+from balsad.server.membership.versions import Version
 from balsad.server.raft import codec
-from balsad.server.storage import Backend, DataDir, WalSnapshot
-from balsad.server.storage.wal import decode_metadata, read_log
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.wal.record import WalSnapshot, decode_metadata
+from balsad.server.storage.wal.replay import read_log
+from balsad.server.v2store.requests import (
+    ClusterVersionPut,
+    MemberAttributesPut,
+    apply_request,
+    decode_request,
+    is_request,
+)
+from balsad.server.v2store.store import Store
 from tests.kit.fakes.member_fakes import FakeBuckets
 from tests.kit.processes.servers import Program, fetch, real, real_34, start
 from tests.kit.real import etcd_351, real_release
@@ -69,7 +75,7 @@ def test_the_life_of_a_learner(version: str, tmp_path: Path) -> None:
     log = read_log(real_env().disk, DataDir(str(data_dir)).wal, WalSnapshot())
     assert decode_metadata(log.metadata) == (founder, cluster_id([founder]))
     cluster = Cluster(server_version=Version(3, 5, 1), local_id=founder)
-    tree, buckets = v2store.Store(), FakeBuckets()
+    tree, buckets = Store(), FakeBuckets()
     cluster.use_tree(tree)
     cluster.use_buckets(buckets)
     contexts: list[bytes] = []
@@ -79,11 +85,11 @@ def test_the_life_of_a_learner(version: str, tmp_path: Path) -> None:
             contexts.append(change.context)
             cluster.validate(change)
             cluster.apply(change, apply_v3=True)
-        elif v2store.is_request(entry.data):
-            outcome = v2store.apply_request(tree, v2store.decode_request(entry.data), 0)
-            if isinstance(outcome, v2store.MemberAttributesPut):
+        elif is_request(entry.data):
+            outcome = apply_request(tree, decode_request(entry.data), 0)
+            if isinstance(outcome, MemberAttributesPut):
                 cluster.update_attributes(outcome.member_id, decode_attributes(outcome.value), apply_v3=True)
-            elif isinstance(outcome, v2store.ClusterVersionPut):
+            elif isinstance(outcome, ClusterVersionPut):
                 cluster.set_version(Version.parse(outcome.version), apply_v3=True)
     for context in contexts:
         assert not context or encode_member(decode_context(context).member) == context

@@ -10,10 +10,10 @@ import pytest
 
 from balsad.errors import CompactedError
 from balsad.server.env.real import real_env
-from balsad.server.lease import Lessor
-from balsad.server.mvcc import Store
+from balsad.server.lease.lessor import Lessor
+from balsad.server.mvcc.store import Store
 from balsad.server.proto import rpc_pb2
-from balsad.server.storage import Backend
+from balsad.server.storage.backend import Backend
 from tests.kit.checkers.mvcc_model import Delete, Op, Put, apply, put
 from tests.kit.checkers.mvcc_real_etcd import RealEtcd
 

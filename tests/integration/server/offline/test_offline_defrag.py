@@ -13,7 +13,9 @@ from balsad.server.offline.defrag import defrag_data_dir
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.hashkv import hashkv
 from balsad.server.offline.snapshot_status import snapshot_status
-from balsad.server.storage import Backend, DataDir, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
 from tests.kit.balsadm.snapshot_files import make_db
 from tests.kit.processes.servers import etcdutl
 

@@ -12,9 +12,12 @@ from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.migrate import migrate
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
-from balsad.server.raft import Entry, EntryType, HardState
-from balsad.server.storage import Backend, schema
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
+from balsad.server.raft.messages import Entry, EntryType, HardState
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.judges import judge
 from tests.kit.processes.servers import finish, our_etcdutl
 

@@ -13,17 +13,21 @@ from typing import Any
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.hashkv import hashkv
 from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 from balsad.server.offline.snapshot_status import snapshot_status
-from balsad.server.storage import Backend, DataDir, Snapshotter, schema
-from balsad.server.storage.bolt import Database
-from balsad.server.storage.wal import WalSnapshot, read_log, valid_snapshot_entries
-from balsad.server.storage.wal.replay import Decoder
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.db import Database
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import Decoder, read_log, valid_snapshot_entries
 from balsad.server.storage.wal.segments import list_segments
 from tests.kit.balsadm.snapshot_files import make_db, make_snapshot
 from tests.kit.processes.servers import HeldPort, clean_environment, real, start

@@ -12,7 +12,8 @@ import pytest
 from balsad.server.env.real import RealDisk
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.snapshot_status import SnapshotStatus, snapshot_status
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.balsadm.snapshot_files import make_db, make_snapshot
 from tests.kit.processes.servers import clean_environment, etcdutl, real, start
 from tests.kit.real import real_etcdutl

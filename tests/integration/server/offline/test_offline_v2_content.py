@@ -10,10 +10,14 @@ import pytest
 from balsad.server.env.real import real_env
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.v2_content import find_v2_content
-from balsad.server.raft import ConfState, Entry, EntryType, HardState, Snapshot
-from balsad.server.storage import Snapshotter
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
-from balsad.server.v2store import Request, Store, encode_request, save
+from balsad.server.raft.messages import ConfState, Entry, EntryType, HardState, Snapshot
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.v2store.requests import Request, encode_request
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 from tests.kit.judges import judge
 from tests.kit.processes.servers import finish, our_etcdutl
 

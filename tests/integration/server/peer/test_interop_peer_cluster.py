@@ -17,12 +17,13 @@ import pytest
 import uvloop
 
 from balsad.errors import FutureRevError, LeaseNotFoundError, MemberNotFoundError, MemberNotLearnerError
-from balsad.server.config import TlsConfig
+from balsad.server.config.server_config import TlsConfig
 from balsad.server.env.real import real_env
-from balsad.server.lease import Lessor
-from balsad.server.membership import Attributes, Cluster, Version
-from balsad.server.mvcc import Store
-from balsad.server.peer import PeerClient, PeerTls, RemoteCluster
+from balsad.server.lease.lessor import Lessor
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Attributes
+from balsad.server.membership.versions import Version
+from balsad.server.mvcc.store import Store
 from balsad.server.peer.codec import (
     MESSAGE_STREAM_BEAT,
     AppDecoder,
@@ -31,13 +32,17 @@ from balsad.server.peer.codec import (
     MessageDecoder,
     MessageEncoder,
 )
+from balsad.server.peer.peer_client import PeerClient, RemoteCluster
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
-from balsad.server.raft import ConfState, Message, MessageType, Snapshot
 from balsad.server.raft.codec import decode_message, encode_message
-from balsad.server.storage import Backend, BackendSnapshot, schema
+from balsad.server.raft.messages import ConfState, Message, MessageType, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.snapshot import BackendSnapshot
 from balsad.server.transport.http1_reader import AnswerReader
-from balsad.server.v2store import Store as V2Store
-from balsad.server.v2store import save as save_tree
+from balsad.server.transport.tls.peer import PeerTls
+from balsad.server.v2store.saved import save as save_tree
+from balsad.server.v2store.store import Store as V2Store
 from tests.kit.certs.authority import Authority
 from tests.kit.clients.v3 import V3
 from tests.kit.clusters.peers import RaftMember, bound, has_streams, until, url_of

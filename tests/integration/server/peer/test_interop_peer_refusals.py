@@ -10,11 +10,11 @@ import pytest
 import uvloop
 
 from balsad.errors import FutureRevError, LeaseNotFoundError, MemberNotFoundError
-from balsad.server.membership import decode_members
+from balsad.server.membership.member import decode_members
 from balsad.server.peer.codec import frame_message
 from balsad.server.proto import lease_pb2, rpc_pb2
-from balsad.server.raft import Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
+from balsad.server.raft.messages import Message, MessageType, Snapshot
 from tests.kit.clusters.peers import End, end
 from tests.kit.processes.servers import Member, fetch, real, start
 

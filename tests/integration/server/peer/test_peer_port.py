@@ -21,14 +21,15 @@ from balsad.errors import (
     MemberNotLearnerError,
     UnhealthyError,
 )
-from balsad.server.lease import NotPrimaryError
-from balsad.server.membership import Member, MemberRemovedError
+from balsad.server.lease.lessor import NotPrimaryError
+from balsad.server.membership.cluster import MemberRemovedError
+from balsad.server.membership.member import Member
 from balsad.server.peer import member_handlers
 from balsad.server.peer.codec import MESSAGE_STREAM_BEAT, frame_message
 from balsad.server.peer.snapshot_receiver import MESSAGE_BYTES_MAX
 from balsad.server.proto import lease_pb2, rpc_pb2
-from balsad.server.raft import Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
+from balsad.server.raft.messages import Message, MessageType, Snapshot
 from balsad.server.transport.http1_reader import AnswerReader
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import End, end, until

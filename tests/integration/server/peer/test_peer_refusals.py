@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from balsad.server.config import parse_url
+from balsad.server.config.urls import parse_url
 from balsad.server.peer.refusals import GONE_S, REFUSALS_MIN, Refusals
 from balsad.server.transport.http1_client import Dialer, DialError
 from tests.integration.server.peer.conftest import Run

@@ -23,9 +23,10 @@ from balsad.errors import (
     RequestTimedOutError,
     UnhealthyError,
 )
-from balsad.server.config import parse_url
-from balsad.server.membership import Member
-from balsad.server.peer import PeerClient, PeerRequestError, Versions, member_handlers
+from balsad.server.config.urls import parse_url
+from balsad.server.membership.member import Member
+from balsad.server.peer import member_handlers
+from balsad.server.peer.peer_client import PeerClient, PeerRequestError, Versions
 from balsad.server.transport import http1_client
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import bound, end, url_of

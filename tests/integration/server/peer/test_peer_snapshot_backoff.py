@@ -10,7 +10,7 @@ import pytest
 from balsad.errors import StoppedError
 from balsad.server.peer import snapshot_backoff
 from balsad.server.peer.snapshot_backoff import EXPIRY_S, SnapshotBackoff
-from balsad.server.raft import Message, MessageType, Snapshot
+from balsad.server.raft.messages import Message, MessageType, Snapshot
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import Db, End, end, join, until
 

@@ -14,12 +14,13 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import ServerConfig, StartError, TlsConfig, parse_urls
+from balsad.base.tls.names import is_for_host
+from balsad.server.config.server_config import ServerConfig, StartError, TlsConfig
+from balsad.server.config.urls import parse_urls
 from balsad.server.env.real import real_env
-from balsad.server.peer import PeerTls
-from balsad.server.raft import Message, MessageType, Snapshot
+from balsad.server.raft.messages import Message, MessageType, Snapshot
 from balsad.server.transport.http1_client import Dialer, DialError, HttpClient
-from balsad.server.transport.tls.peer import CertificateRefusedError, check_address, is_for_host
+from balsad.server.transport.tls.peer import CertificateRefusedError, PeerTls, check_address
 from tests.integration.server.peer.conftest import Run
 from tests.kit.certs.authority import Authority
 from tests.kit.certs.certificate_kinds import KINDS

@@ -18,9 +18,9 @@ import pytest
 from balsad.server.peer import remote_peer, stream_writer
 from balsad.server.peer.codec import MessageDecoder
 from balsad.server.peer.remote_peer import REPETITION_S
-from balsad.server.raft import ConfState, Entry, Message, MessageType, Snapshot
 from balsad.server.raft.codec import encode_message
-from balsad.server.storage import StorageError
+from balsad.server.raft.messages import ConfState, Entry, Message, MessageType, Snapshot
+from balsad.server.storage.errors import StorageError
 from balsad.server.transport.http1_reader import AnswerReader
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import Db, bound, end, has_streams, join, until, url_of

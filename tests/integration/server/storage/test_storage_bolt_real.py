@@ -10,8 +10,10 @@ import pytest
 
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import rpc_pb2
-from balsad.server.storage import Backend, schema
-from balsad.server.storage.bolt import check, hash_contents
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.digest import hash_contents
 from tests.kit.checkers.bolt_history import History, content_hash, snapshot_bytes
 from tests.kit.clients.v3 import connect
 from tests.kit.processes.servers import etcdutl, real, start

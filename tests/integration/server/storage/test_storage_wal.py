@@ -10,38 +10,38 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
 from balsad.server.raft.messages import ConfState, Entry, HardState
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import (
-    HELPER,
-    INLINE,
-    NO_SYNC,
-    SEGMENT_BYTES,
-    Wal,
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal import segments as wal_segments
+from balsad.server.storage.wal import writer as wal_writer
+from balsad.server.storage.wal.options import HELPER, INLINE, NO_SYNC, WalOptions
+from balsad.server.storage.wal.record import CRC, ENTRY, METADATA, SNAPSHOT, STATE, WalSnapshot, encode_record
+from balsad.server.storage.wal.repair import repair
+from balsad.server.storage.wal.replay import (
+    Decoder,
     WalCrcError,
     WalError,
     WalGapError,
-    WalLockedError,
     WalMetadataConflictError,
-    WalNotFoundError,
-    WalOptions,
-    WalSnapshot,
     WalSnapshotMismatchError,
     WalSnapshotNotFoundError,
     WalTornError,
-    purge_files,
     read_log,
-    repair,
     valid_snapshot_entries,
+)
+from balsad.server.storage.wal.segments import (
+    SEGMENT_BYTES,
+    Segment,
+    WalLockedError,
+    WalNotFoundError,
+    parse_segment_name,
+    purge_files,
+    segment_name,
     wal_exists,
 )
-from balsad.server.storage.wal import segments as wal_segments
-from balsad.server.storage.wal import writer as wal_writer
-from balsad.server.storage.wal.record import CRC, ENTRY, METADATA, SNAPSHOT, STATE, encode_record
-from balsad.server.storage.wal.replay import Decoder
-from balsad.server.storage.wal.segments import Segment, parse_segment_name, segment_name
+from balsad.server.storage.wal.writer import Wal
 
 DISK: Disk = RealDisk()
 WHOSE = b"\x08\x01\x10\x02"

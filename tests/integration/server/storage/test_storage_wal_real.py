@@ -13,37 +13,33 @@ from typing import Any
 import pytest
 from google.protobuf.message import DecodeError
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
-from balsad.server.membership import cluster_id, encode_member, member_id, new_member
+from balsad.server.membership.ids import cluster_id, member_id
+from balsad.server.membership.member import encode_member, new_member
 from balsad.server.proto import raft_internal_pb2
 from balsad.server.raft.codec import decode_conf_change, encode_conf_change, encode_entry, encode_hard_state
 from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType, HardState
-from balsad.server.storage import DataDir, Snapshotter
-from balsad.server.storage.wal import (
-    INLINE,
-    Replay,
-    Wal,
-    WalOptions,
-    WalSnapshot,
-    decode_metadata,
-    encode_metadata,
-    read_log,
-    repair,
-    valid_snapshot_entries,
-)
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.options import INLINE, WalOptions
 from balsad.server.storage.wal.record import (
     CRC,
     ENTRY,
     METADATA,
     SNAPSHOT,
     STATE,
+    WalSnapshot,
+    decode_metadata,
     encode_batch,
+    encode_metadata,
     encode_record,
     frame_record,
 )
-from balsad.server.storage.wal.replay import Decoder
+from balsad.server.storage.wal.repair import repair
+from balsad.server.storage.wal.replay import Decoder, Replay, read_log, valid_snapshot_entries
 from balsad.server.storage.wal.segments import Segment, list_segments
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.clients.v3 import V3
 from tests.kit.processes.servers import HeldPort, Member, real, start
 from tests.kit.real import OLD, real_release

@@ -10,11 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
 from balsad.server.raft.messages import ConfState, Entry, HardState
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import AUTO, Wal, WalOptions, WalSnapshot, read_log, valid_snapshot_entries
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.options import AUTO, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
 from balsad.server.storage.wal.sync_choice import (
     HOLD_MAX_S,
     HOLD_S,
@@ -25,6 +27,7 @@ from balsad.server.storage.wal.sync_choice import (
     SyncChoice,
 )
 from balsad.server.storage.wal.waiter import HelperProcess
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.waiting import TIMEOUT_S
 
 DISK: Disk = RealDisk()

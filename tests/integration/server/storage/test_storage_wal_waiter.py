@@ -15,21 +15,15 @@ from typing import Any
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
 from balsad.server.raft.messages import ConfState, Entry, HardState
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import (
-    AUTO,
-    HELPER,
-    INLINE,
-    Wal,
-    WalOptions,
-    WalSnapshot,
-    read_log,
-    valid_snapshot_entries,
-)
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.options import AUTO, HELPER, INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log, valid_snapshot_entries
 from balsad.server.storage.wal.waiter import HelperProcess, measure_sync
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.waiting import TIMEOUT_S, wait_until
 
 DISK: Disk = RealDisk()
@@ -216,7 +210,9 @@ SERVER = """
 import os, sys, time
 from balsad.server.env.real import RealDisk
 from balsad.server.raft.messages import Entry
-from balsad.server.storage.wal import HELPER, Wal, WalOptions
+from balsad.server.storage.wal.options import HELPER
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.storage.wal.options import WalOptions
 
 wal = Wal.create(RealDisk(), sys.argv[1], b"x", WalOptions(sync=HELPER))
 print(wal._syncer.waiter.pid, flush=True)

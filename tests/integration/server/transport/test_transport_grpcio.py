@@ -12,7 +12,10 @@ import pytest
 import uvloop
 
 from balsad.errors import Code, KeyNotFoundError, RequestError
-from balsad.server.transport import Call, Headers, HttpRequest, HttpResponder, RpcServer
+from balsad.server.transport.call import Call
+from balsad.server.transport.http import HttpRequest, HttpResponder
+from balsad.server.transport.methods import Headers
+from balsad.server.transport.rpc_server import RpcServer
 from tests.kit.waiting import wait_until
 
 

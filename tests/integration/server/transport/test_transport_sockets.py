@@ -14,7 +14,7 @@ from struct import pack
 import grpc
 import pytest
 
-from balsad.server.transport import Limits
+from balsad.server.transport.limits import Limits
 from balsad.server.transport.ports import bind
 from tests.kit.fakes.wire import (
     DATA,

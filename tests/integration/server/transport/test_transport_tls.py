@@ -16,12 +16,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from balsad.server.config import ServerConfig, StartError, parse_urls
+from balsad.server.config.server_config import ServerConfig, StartError
+from balsad.server.config.urls import parse_urls
 from balsad.server.env.real import real_env
-from balsad.server.transport import Limits, RevocationList, ServerTls
-from balsad.server.transport.tls import openssl_ciphers
+from balsad.server.transport.limits import Limits
 from balsad.server.transport.tls.listeners import client_tls
-from balsad.server.transport.tls.revocation import revoked_serials
+from balsad.server.transport.tls.revocation import RevocationList, revoked_serials
+from balsad.server.transport.tls.server import ServerTls
+from balsad.server.transport.tls.suites import openssl_ciphers
 from tests.kit.certs.authority import LOCALHOST, Authority
 from tests.kit.fakes.wire import (
     DATA,

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from balsad.base.tls.client import client_context
 from balsad.base.tls.context import SHA1_WARNING
 from balsad.base.tls.files import load_pair
 from balsad.base.tls.verifier import Verifier
-from balsad.server.transport import ServerTls
-from balsad.server.transport.tls import client_context, make_context
 from balsad.server.transport.tls.limits import limits_of
+from balsad.server.transport.tls.server import ServerTls, make_context
 from tests.kit.certs.certificate_kinds import HOST, KINDS, Kind, authority, issue, ordinary, rsa_key
 
 VERSIONS = [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3]

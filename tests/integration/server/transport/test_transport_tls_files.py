@@ -15,9 +15,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
-from balsad.server.transport import ServerTls, why_unusable
-from balsad.server.transport.tls import client_context, make_context
+from balsad.base.tls.client import client_context
 from balsad.server.transport.tls.limits import limits_of
+from balsad.server.transport.tls.server import ServerTls, make_context, why_unusable
 from tests.integration.server.transport.test_transport_tls_certificates import shake_hands
 from tests.kit.certs.certificate_kinds import HOST, KINDS, Issued, authority, issue, name_of, ordinary
 from tests.kit.processes.running_server import Running

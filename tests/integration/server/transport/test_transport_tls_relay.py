@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.transport import Limits, ServerTls
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.tls.server import ServerTls
 from tests.integration.server.transport.test_transport_tls import GET, ask_http, call, handshake
 from tests.kit.certs.authority import LOCALHOST, Authority
 from tests.kit.processes.running_server import Running, read_all, wait_for

@@ -11,20 +11,30 @@ from typing import Any
 
 import pytest
 
-from balsad.server import v2store
 from balsad.server.env.real import real_env
-from balsad.server.membership import (
-    Attributes,
-    Cluster,
-    Version,
-    decode_attributes,
-    encode_attributes,
-    encode_member,
-)
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Attributes, decode_attributes, encode_attributes, encode_member
+from balsad.server.membership.versions import Version
 from balsad.server.raft import codec
 from balsad.server.raft.messages import Entry, Snapshot
-from balsad.server.storage import DataDir, Snapshotter, WalSnapshot
-from balsad.server.storage.wal import read_log
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import read_log
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event, encode_event
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.requests import (
+    ClusterVersionPut,
+    MemberAttributesPut,
+    Outcome,
+    apply_request,
+    decode_request,
+    encode_request,
+    is_request,
+)
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 from tests.kit.processes.servers import Member, Program, etcdutl, real, real_34, start
 from tests.kit.waiting import wait_until
 
@@ -91,24 +101,24 @@ class Replica:
     """What apply does with the tree and the membership, and nothing else."""
 
     def __init__(self) -> None:
-        self.tree = v2store.Store()
+        self.tree = Store()
         self.cluster = Cluster(server_version=Version(3, 5, 1))
         self.cluster.use_tree(self.tree)
 
-    def apply(self, entry: Entry, now_ns: int) -> v2store.Outcome:
+    def apply(self, entry: Entry, now_ns: int) -> Outcome:
         if entry.type == CONF_CHANGE:
             change = codec.decode_conf_change(entry.data)
             self.cluster.validate(change)
             self.cluster.apply(change, apply_v3=False)
             return None
-        if not entry.data or not v2store.is_request(entry.data):
+        if not entry.data or not is_request(entry.data):
             return None
-        request = v2store.decode_request(entry.data)
-        assert v2store.encode_request(request) == entry.data
-        outcome = v2store.apply_request(self.tree, request, now_ns)
-        if isinstance(outcome, v2store.MemberAttributesPut):
+        request = decode_request(entry.data)
+        assert encode_request(request) == entry.data
+        outcome = apply_request(self.tree, request, now_ns)
+        if isinstance(outcome, MemberAttributesPut):
             self.cluster.update_attributes(outcome.member_id, decode_attributes(outcome.value), apply_v3=False)
-        elif isinstance(outcome, v2store.ClusterVersionPut):
+        elif isinstance(outcome, ClusterVersionPut):
             self.cluster.set_version(Version.parse(outcome.version), apply_v3=False)
         return outcome
 
@@ -136,12 +146,12 @@ def entries(data_dir: Path) -> list[Entry]:
 
 def test_real_snapshot_survives_recovery_byte_for_byte(lived: Path) -> None:
     data = newest_snapshot(lived).data
-    store = v2store.Store()
+    store = Store()
 
-    v2store.recover(store, data)
+    recover(store, data)
 
     # What was written for bytes that are no UTF-8 has become a character, in etcd too.
-    assert v2store.save(store) == data.replace(b"\\ufffd", "\ufffd".encode())
+    assert save(store) == data.replace(b"\\ufffd", "\ufffd".encode())
 
 
 def without_ttl(data: bytes) -> dict[str, Any]:
@@ -158,7 +168,7 @@ def test_real_log_replayed_gives_the_real_snapshot(lived: Path) -> None:
         if entry.index <= snapshot.index:
             replica.apply(entry, now_ns=0)
 
-    actual, expected = without_ttl(v2store.save(replica.tree)), without_ttl(snapshot.data)
+    actual, expected = without_ttl(save(replica.tree)), without_ttl(snapshot.data)
     # The server reads the tree, too, which is not in the log: whether v2 auth is enabled, what the version is.
     for reads in ("getsFail", "getsSuccess"):
         assert actual["Stats"].pop(reads) <= expected["Stats"].pop(reads)
@@ -181,7 +191,7 @@ def test_ids_and_json_of_the_bootstrap_entry_are_the_real_ones(lived: Path) -> N
     assert [change.node_id for change in changes] == [member.id]
     assert changes[0].context == encode_member(founder.members()[0])
     published = [
-        v2store.decode_request(entry.data).val
+        decode_request(entry.data).val
         for entry in entries(lived)
         if entry.type == NORMAL and b"/attributes" in entry.data
     ]
@@ -196,23 +206,23 @@ def test_responses_match_etcd(tmp_path: Path) -> None:
             responses.append(ask(member, method, path, **form))
 
     replica = Replica()
-    outcomes: list[v2store.Event | v2store.V2Error] = []
+    outcomes: list[Event | V2Error] = []
     for entry in entries(tmp_path / "data"):
         outcome = replica.apply(entry, now_ns=0)
-        if isinstance(outcome, v2store.Event | v2store.V2Error):
+        if isinstance(outcome, Event | V2Error):
             outcomes.append(outcome)
 
     # Before the steps came /health, which reads through the log.
     outcomes = outcomes[-len(STEPS) :]
     for step, outcome, (status, body, headers) in zip(STEPS, outcomes, responses, strict=True):
-        if isinstance(outcome, v2store.V2Error):
+        if isinstance(outcome, V2Error):
             assert status == outcome.status, step
             # The edge cuts the namespace off the cause.
             assert body == json.loads(outcome.encode(cause=outcome.cause.removeprefix("/1"))), step
             assert headers["X-Etcd-Index"] == str(outcome.index), step
         else:
             assert status == (201 if outcome.is_created else 200), step
-            seen = json.loads(v2store.encode_event(outcome, prefix="/1"))
+            seen = json.loads(encode_event(outcome, prefix="/1"))
             assert without_ttl(json.dumps(body, separators=(",", ":")).encode()) == without_ttl(
                 json.dumps(seen, separators=(",", ":")).encode()
             ), step
@@ -259,7 +269,7 @@ def test_watches_from_past_indexes_match_etcd(tmp_path: Path) -> None:
                     _, body, headers = ask(
                         member, "GET", path, wait="true", recursive=str(recursive).lower(), waitIndex=str(since_index)
                     )
-                    seen = json.loads(v2store.encode_event(event, prefix="/1"))
+                    seen = json.loads(encode_event(event, prefix="/1"))
                     assert without_ttl(json.dumps(body, separators=(",", ":")).encode()) == without_ttl(
                         json.dumps(seen, separators=(",", ":")).encode()
                     ), (path, recursive, since_index)
@@ -278,11 +288,11 @@ def test_etcd_runs_on_a_snapshot_written_by_balsad(tmp_path: Path) -> None:
         like = member
     snapshotter = Snapshotter(env.disk, DataDir(str(data_dir)).snap)
     snapshot = newest_snapshot(data_dir)
-    store = v2store.Store()
-    v2store.recover(store, snapshot.data)
+    store = Store()
+    recover(store, snapshot.data)
     for number in range(1500):
         store.set(f"/1/ours/{number}", value="<from us>")
-    snapshotter.save(Snapshot(snapshot.index, snapshot.term, snapshot.conf_state, v2store.save(store)))
+    snapshotter.save(Snapshot(snapshot.index, snapshot.term, snapshot.conf_state, save(store)))
 
     with start(real(), data_dir, *FLAGS, like=like) as member:
         status, body, _ = ask(member, "GET", "/ours/1499")

@@ -91,7 +91,7 @@ def enable_auth(world: World, cluster: Cluster) -> None:
     wait(lambda: any(name.endswith("-on") for name in world.files.copy().keys() - before), "`auth enable` is recorded")
     log.stored = len(log.records) - 2
     if world.chance.random() < 0.5:
-        back_up(world, cluster, "--no-proof", "--user=root:secret")
+        back_up(world, cluster, "--no-restore-test", "--user=root:secret")
     Checker(world, cluster).latest()
     stop_archivers(world, cluster)
     world.advance_clock()
@@ -186,7 +186,7 @@ def _compact_all(world: World, cluster: Cluster) -> None:
 
 def _back_up_now(world: World, cluster: Cluster) -> bool:
     """Returns False if an interrupted backup was resumed instead."""
-    back_up(world, cluster, "--no-proof")
+    back_up(world, cluster, "--no-restore-test")
     return cluster.log.stored == len(cluster.log.records) - 1
 
 
@@ -336,7 +336,7 @@ def backup_of_corrupt_member(world: World, cluster: Cluster) -> None:
 def backup_to_mistyped_target(world: World, cluster: Cluster) -> None:
     """The operator means the target, but does not write it as a URL. A backup that succeeds must be in the target."""
     world.put(cluster)
-    back_up(world, cluster, "--no-proof", "--target", world.chance.choice(MISTYPED_URLS))
+    back_up(world, cluster, "--no-restore-test", "--target", world.chance.choice(MISTYPED_URLS))
     Checker(world, cluster).latest()
 
 

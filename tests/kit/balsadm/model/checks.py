@@ -29,13 +29,14 @@ from balsad.balsadm.backup.formats.timeline import ClusterIdentity, addresses_of
 from balsad.balsadm.backup.restore_points import resolver
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history import verifier
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.errors import RequestError
 from balsad.server.env.real import RealDisk
 from balsad.server.lease.lessor import decode_lease
-from balsad.server.storage import StorageError, schema
+from balsad.server.storage import schema
 from balsad.server.storage.bolt.db import Database
+from balsad.server.storage.errors import StorageError
 from tests.kit.balsadm.model.hosts import Host
 from tests.kit.balsadm.model.oracle import Entry, State
 from tests.kit.balsadm.model.store import Files, MemoryTarget, damage
@@ -224,7 +225,7 @@ class Checker:
         require(not result.code or not is_visible, "not-restorable", f"listed: {first} to {last}")
 
     def verified(self) -> None:
-        code, _, _ = self.run("backup", "verify", *(("--drill",) if self._world.chance.random() < 0.2 else ()))
+        code, _, _ = self.run("backup", "verify", *(("--restore-test",) if self._world.chance.random() < 0.2 else ()))
         result = self.latest()
         # After a reset both timelines can be restored, and the user has to choose.
         require(code or not result.code or result.findings == ["timeline-reset"], "not-restorable", "verify passed")

@@ -80,7 +80,7 @@ def _begin(world: World) -> None:
         save_snapshot(world, cluster)
         if world.chance.random() < 0.2:
             world.trace.append(f"{cluster.name}: a backup before `cluster add`")
-            back_up(world, cluster, "--endpoints", cluster.server.url, "--target", URL, "--no-proof")
+            back_up(world, cluster, "--endpoints", cluster.server.url, "--target", URL, "--no-restore-test")
     world.write_cluster_file()
 
 

@@ -23,7 +23,7 @@ FAULTS = ("", "", "", "", "read-only", "unreachable", "unmounted", "damaged", "d
 def back_up_to_copy(world: World, cluster: Cluster) -> None:
     host = world.host(world.copy_files, world.chance.choice(SKEWS_MS), COPY_URL)
     with world.exclusive:
-        outcome = host.balsadm("-C", cluster.name, "backup", "run", "--no-proof", "--command-timeout=60s")
+        outcome = host.balsadm("-C", cluster.name, "backup", "run", "--no-restore-test", "--command-timeout=60s")
     world.trace.append(f"    {outcome.json['result'].get('name')} -> exit {outcome.code}")
 
 

@@ -137,7 +137,7 @@ class World:
         self.numbers = count(1)
         self.exclusive = threading.RLock()
         """Held by backup commands. They last no time in the model, and no member is replaced meanwhile."""
-        self.backup_flags = ("--no-proof",) if self.chance.random() < 0.7 else ()
+        self.backup_flags = ("--no-restore-test",) if self.chance.random() < 0.7 else ()
         self.clusters: list[Cluster] = []
         self.server_class = server_class
 

@@ -43,7 +43,7 @@ from tests.kit.balsadm.model.hosts import InProcessDrill
 from tests.kit.random_operator.shortcuts import modules_to_preload, use_small_wal_segments
 from tests.kit.waiting import TIMEOUT_S
 
-GUARD_TIMINGS = history.Timings(look_s=2.5, second_look_s=0.7, behind_s=4.0)
+GUARD_TIMINGS = history.Timings(check_interval_s=2.5, recheck_s=0.7, behind_s=4.0)
 ARCHIVER_TIMINGS = {
     "election_poll_s": 0.4,
     "leases_poll_s": 3.0,

@@ -50,22 +50,6 @@ def test_a_command_that_only_etcdctl_has_is_named():
     assert "command of etcdctl" in balsadm("put", "key", "value").error
 
 
-@pytest.mark.parametrize(
-    ("command", "former", "current", "value"),
-    [
-        ("backup run", "--from=m1", "member", "m1"),
-        ("backup run", "--no-proof", "no-restore-test", True),
-        ("backup verify", "--drill", "restore-test", True),
-        ("cluster create", "--from=etcd.tar.gz", "release", "etcd.tar.gz"),
-    ],
-)
-def test_a_former_flag_sets_the_current_one_and_is_not_listed(command, former, current, value):
-    assert parse(f"{command} {former}").flags[current].value == value
-
-    listed = {word for word in balsadm(*command.split(), "--help").out.split() if word.startswith("--")}
-    assert listed & {f"--{current}", former.partition("=")[0]} == {f"--{current}"}
-
-
 def test_a_removed_cluster_leaves_the_others_and_a_private_copy(config):
     result = balsadm("cluster", "remove", "prod", "-w", "json")
 

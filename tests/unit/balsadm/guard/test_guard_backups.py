@@ -5,9 +5,10 @@ from contextlib import closing
 
 from balsad.balsadm.backup.changes import events
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.doctor.health import gather, initial_facts
+from balsad.balsadm.doctor.health import gather
 from balsad.balsadm.guard.backups import Backups
 from balsad.balsadm.guard.history import Timings
+from balsad.balsadm.survey.api_facts import initial_facts
 from tests.kit.balsadm.guard_process import guard_context
 
 

@@ -10,11 +10,11 @@ import pytest
 
 from balsad.balsadm.guard.history import ClusterView, History, Member, Timings, observe
 from balsad.balsadm.guard.journal import ActionRecord, LogState, Maintenance, Reason
-from balsad.balsadm.guard.rules import ACTIONS, Policy, decide, is_within, parse_hours
+from balsad.balsadm.guard.rules import RULES, Policy, decide, is_within, parse_hours
 
 NOW = datetime(2026, 12, 24, 3, 0).timestamp()
 TIMINGS = Timings()
-ALWAYS = Policy(actions={action: parse_hours("always") for action in ACTIONS})
+ALWAYS = Policy(actions={action: parse_hours("always") for action in RULES})
 HEALTHY = tuple(
     Member(name=f"m{at}", id=str(at), version="3.5.36", size=100 << 20, in_use=90 << 20) for at in (1, 2, 3)
 )

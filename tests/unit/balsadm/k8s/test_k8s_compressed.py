@@ -8,15 +8,10 @@ import zlib
 
 import pytest
 
-from balsad.balsadm.k8s import (
-    UnreadableValueError,
-    decode,
-    decode_metadata,
-    finalizers_of,
-    read_stored,
-    without_finalizers,
-)
-from balsad.balsadm.k8s.compressed import compress, decompress
+from balsad.balsadm.k8s.compressed import UnreadableValueError, compress, decompress
+from balsad.balsadm.k8s.finalizers import finalizers_of, without_finalizers
+from balsad.balsadm.k8s.stored import read_stored
+from balsad.balsadm.k8s.values import decode, decode_metadata
 from balsad.base.checksum import crc32c
 from tests.kit.samples import KUBERNETES_OBJECTS
 

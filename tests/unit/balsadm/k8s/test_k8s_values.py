@@ -7,16 +7,11 @@ import json
 
 import pytest
 
-from balsad.balsadm.k8s import (
-    How,
-    UnreadableValueError,
-    decode,
-    decode_metadata,
-    finalizers_of,
-    read_stored,
-    to_yaml,
-    without_finalizers,
-)
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.finalizers import finalizers_of, without_finalizers
+from balsad.balsadm.k8s.stored import How, read_stored
+from balsad.balsadm.k8s.values import decode, decode_metadata
+from balsad.balsadm.k8s.yaml_text import to_yaml
 from tests.kit.samples import KUBERNETES_OBJECTS
 
 OBJECTS = {sample["kind"]: sample for sample in json.loads(KUBERNETES_OBJECTS.read_text())}

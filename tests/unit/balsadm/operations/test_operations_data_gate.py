@@ -5,7 +5,7 @@ from dataclasses import replace
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.data_gate import _without_log
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, with_earlier_losses
 
 

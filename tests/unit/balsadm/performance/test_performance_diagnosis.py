@@ -12,7 +12,7 @@ from balsad.balsadm.performance.readings import MemberSeries, Reading
 from balsad.balsadm.performance.samples import Latency, merge
 from balsad.balsadm.texts import LANGUAGES, Texts
 from balsad.base.load import Load
-from balsad.server import observe
+from balsad.server.observe import metrics as server_metrics
 from tests.kit.balsadm.sample_builder import FAR, NAMES, SLOW, latency, sample
 
 ETCD = {"has_counters": False}
@@ -88,7 +88,7 @@ def test_a_load_over_many_prefixes_and_connections_is_named_by_what_they_share()
 
 
 def test_a_sample_has_only_the_increase_and_none_across_a_restart():
-    metrics, series = observe.Metrics(), MemberSeries("m1")
+    metrics, series = server_metrics.Metrics(), MemberSeries("m1")
     metrics.put_total.value = 1000
     metrics.wal_fsync_s.observe(5.0)
     series.add(Reading(Metrics(metrics.render()), 0), {})
@@ -98,7 +98,7 @@ def test_a_sample_has_only_the_increase_and_none_across_a_restart():
     point = point_of(series.add(Reading(Metrics(metrics.render()), 10), {}), 10)
 
     assert (point.writes_per_s, point.sync_s, point.commit_s) == (5, pytest.approx(0.0015), None)
-    assert series.add(Reading(Metrics(observe.Metrics().render()), 20), {}).seconds == 0
+    assert series.add(Reading(Metrics(server_metrics.Metrics().render()), 20), {}).seconds == 0
 
 
 @pytest.mark.parametrize(

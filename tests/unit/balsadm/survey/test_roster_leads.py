@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.survey.member_search import roster_search
 from balsad.balsadm.survey.member_search.roster_evidence import RosterEvidence
 from balsad.balsadm.survey.member_search.roster_search import next_leads, read_host

@@ -18,14 +18,16 @@ from balsad.balsadm.survey.copies.packed import worth_opening
 from balsad.balsadm.survey.copies.relations import relate
 from balsad.balsadm.survey.copies.screen import Screening, has_sign_of_break, may_hide_break
 from balsad.balsadm.survey.judgement import Judgement, judge
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_log_end
+from balsad.balsadm.survey.member_files.local_positions import read_log_end
 from balsad.balsadm.survey.readings.copies import Choices, CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.table.copy_order import is_declined, is_outdated, ranked
 from balsad.server.env.real import real_env
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
 from balsad.server.raft.messages import Entry, EntryType, HardState
-from balsad.server.storage.wal import INLINE, Wal, WalOptions
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.balsadm.key_histories import History
 
 DAY = 86400

@@ -14,7 +14,7 @@ from balsad.balsadm.doctor.checks import diagnose, with_way_out_first
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.installation_search import possible_new_hosts
 from balsad.balsadm.survey.inputs import Depth
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_search.revision_gaps import judge_gap
 from balsad.balsadm.survey.member_search.rival_reports import with_reports
 from balsad.balsadm.survey.readings.host import DataState

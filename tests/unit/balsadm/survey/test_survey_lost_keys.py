@@ -11,8 +11,8 @@ from balsad.balsadm.history.comparison import KeySet, compare, pack_entry
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine import displaced_keys
 from balsad.balsadm.survey.judgement import Judgement
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import Sample
 from balsad.balsadm.survey.write_loss import kept_evidence
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster

@@ -8,7 +8,7 @@ import pytest
 
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_search import roster_search
 from balsad.balsadm.survey.member_search.roster import take_roster
 from balsad.balsadm.survey.member_search.roster_evidence import FoundData

@@ -9,16 +9,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from balsad.balsadm.performance.points import Point
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui import charts
-from balsad.balsadm.ui.samples import Sample
 
 
 def first_chart(size: int = 1000, **ages_s: list[int]) -> str:
     """The size chart for members with samples of these ages. The oldest, 3000 s, is at the left edge."""
     now = time.time()
     samples = {
-        name: [Sample(0, 0, None, None, None, 0, size=size, taken=now - age) for age in ages]
+        name: [Point(0, 0, None, None, None, 0, size=size, taken=now - age) for age in ages]
         for name, ages in ages_s.items()
     }
     page = asyncio.run(charts.page(SimpleNamespace(texts=Texts("en"), samples=samples, recorded=None)))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.config import load
+from balsad.server.config.load import load
 
 
 def test_ui_flag_is_off_by_default_and_accepts_local_addresses() -> None:

@@ -3,25 +3,22 @@
 import asyncio
 from types import SimpleNamespace
 
+from balsad.balsadm.texts import Texts
 from balsad.balsadm.ui.site import Site
 
 
-class BrokenWords:
-    language = "en"
-
-    def __contains__(self, text_id):
-        return True
-
-    def __call__(self, text_id, /, **fields):
-        raise KeyError(text_id)
+def missing_text(self, text_id, /, **fields):
+    raise KeyError(text_id)
 
 
-def test_a_request_gets_status_500_if_no_message_can_be_rendered():
+def test_a_request_gets_status_500_if_no_message_can_be_rendered(monkeypatch):
+    monkeypatch.setattr(Texts, "__call__", missing_text)
+
     async def request_start_page():
         status = asyncio.get_running_loop().create_future()
         request = SimpleNamespace(method="GET", path="/", query="", headers={"host": "localhost"}, secure=False)
         responder = SimpleNamespace(closed=False, respond=lambda code, headers, body: status.set_result(code))
-        Site(title="prod", cookie="session", tabs=(), words=lambda request: BrokenWords()).handle(request, responder)
+        Site(title="prod", cookie="session", tabs=()).handle(request, responder)
         return await asyncio.wait_for(status, 120)
 
     assert asyncio.run(request_start_page()) == 500

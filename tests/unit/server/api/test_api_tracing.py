@@ -13,7 +13,7 @@ import grpc
 
 from balsad.server.api.tracing import open_tracing
 from balsad.server.api.tracing.operations import operation
-from balsad.server.config import ServerConfig, StartError
+from balsad.server.config.server_config import ServerConfig, StartError
 from balsad.server.config.versions import LEVEL_3_6
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.fakes.otlp_collector import Collector, collector

@@ -7,8 +7,8 @@ from urllib.parse import quote_from_bytes
 import pytest
 
 from balsad.server.api.v2.parameters import PARAMETERS_MAX, Form, parse_form
-from balsad.server.transport import HttpRequest
-from balsad.server.v2store import V2Error
+from balsad.server.transport.http import HttpRequest
+from balsad.server.v2store.errors import V2Error
 
 
 def parse(body: bytes) -> Form:

@@ -14,8 +14,10 @@ from typing import Any
 import pytest
 
 from balsad.errors import UnknownError
-from balsad.server.auth import Identity, TokenOptionsError, make_tokens
+from balsad.server.auth.identity import Identity
 from balsad.server.auth.jwt_tokens import VERIFIED_MAX, JwtTokens
+from balsad.server.auth.providers import make_tokens
+from balsad.server.auth.tokens import TokenOptionsError
 
 pytest.importorskip("jwt")
 pytest.importorskip("cryptography")

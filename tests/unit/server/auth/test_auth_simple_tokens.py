@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.auth import Identity
+from balsad.server.auth.identity import Identity
 from balsad.server.auth.simple_tokens import SimpleTokens
 
 PREFIX = "abcdefghijklmnop"

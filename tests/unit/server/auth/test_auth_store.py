@@ -9,10 +9,14 @@ from typing import Any
 import pytest
 
 from balsad import errors
-from balsad.server.auth import ANONYMOUS, AuthStore, Identity, hash_password, make_tokens, matches, new_salt
+from balsad.server.auth.identity import ANONYMOUS, Identity
+from balsad.server.auth.passwords import hash_password, matches, new_salt
+from balsad.server.auth.providers import make_tokens
 from balsad.server.auth.simple_tokens import SimpleTokens
+from balsad.server.auth.store import AuthStore
 from balsad.server.proto import auth_pb2
-from balsad.server.storage import StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.errors import StorageError
 from tests.kit.fakes.memory_backend import MemoryBackend
 
 HASHED = base64.b64encode(hash_password(b"pw", new_salt(bytes(16), 4))).decode()

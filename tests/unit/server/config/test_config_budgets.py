@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import load
 from balsad.server.config.budgets import Budgets, budgets_of
+from balsad.server.config.load import load
 from balsad.server.env.cgroup import memory_limit
 
 MIB = 1 << 20

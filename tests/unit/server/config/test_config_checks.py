@@ -7,17 +7,10 @@ import dataclasses
 import pytest
 
 from balsad.base.go.durations import HOUR, MINUTE
-from balsad.server.config import (
-    ServerConfig,
-    StartError,
-    TlsConfig,
-    check_bootstrap,
-    check_join,
-    check_start,
-    compaction_retention,
-    parse_urls,
-    start_fields,
-)
+from balsad.server.config.checks import check_bootstrap, check_join, check_start, compaction_retention
+from balsad.server.config.server_config import ServerConfig, StartError, TlsConfig
+from balsad.server.config.start_fields import start_fields
+from balsad.server.config.urls import parse_urls
 
 
 def member(**changes: object) -> ServerConfig:

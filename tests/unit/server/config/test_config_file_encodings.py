@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import Loaded, load
+from balsad.server.config.load import Loaded, load
 
 TEXT = """# Der Schlüssel der Zelle
 name: zelle-1

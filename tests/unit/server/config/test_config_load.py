@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import Loaded, ServerConfig, load
+from balsad.server.config.load import Loaded, load
 from balsad.server.config.notes import Note
+from balsad.server.config.server_config import ServerConfig
 
 
 def nowhere() -> str:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import pytest
 
 from balsad.server.core.maintenance.alarms import CORRUPT, NOSPACE, Alarms
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.fakes.memory_disk import MemoryDisk
 
 

@@ -14,9 +14,12 @@ from balsad.errors import (
     UnknownError,
     UserEmptyError,
 )
-from balsad.server.auth import ANONYMOUS, AuthStore, Identity, Tokens, encode_hash, hash_password, new_salt
+from balsad.server.auth.identity import ANONYMOUS, Identity
 from balsad.server.auth.jwt_tokens import JwtTokens
+from balsad.server.auth.passwords import encode_hash, hash_password, new_salt
 from balsad.server.auth.simple_tokens import SimpleTokens
+from balsad.server.auth.store import AuthStore
+from balsad.server.auth.tokens import Tokens
 from balsad.server.core.access import Access
 from balsad.server.proto import auth_pb2
 from tests.kit.fakes.memory_backend import MemoryBackend

@@ -9,23 +9,28 @@ from typing import Any, cast
 import pytest
 
 from balsad.errors import RequestError
-from balsad.server.auth import ANONYMOUS, AuthStore, Identity, encode_hash, hash_password, new_salt
+from balsad.server.auth.identity import ANONYMOUS, Identity
+from balsad.server.auth.passwords import encode_hash, hash_password, new_salt
 from balsad.server.auth.simple_tokens import SimpleTokens
-from balsad.server.config import ServerConfig
+from balsad.server.auth.store import AuthStore
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.core.apply.dispatch import Applier
 from balsad.server.core.kv.read import read_put, read_txn
 from balsad.server.core.kv.responses import HeaderBytes
 from balsad.server.core.log.propose import PLAIN_PUT, PLAIN_TXN, Pending, Result
 from balsad.server.core.maintenance.alarms import Alarms
 from balsad.server.core.parts import Parts
-from balsad.server.lease import Lessor
-from balsad.server.membership import Cluster, Version
-from balsad.server.mvcc import Store
+from balsad.server.lease.lessor import Lessor
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.versions import Version
+from balsad.server.mvcc.store import Store
 from balsad.server.observe.metrics import Metrics
 from balsad.server.proto import auth_pb2, raft_internal_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import ConfState, Entry, MemoryLog
-from balsad.server.storage import Backend, schema
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfState, Entry
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 from tests.kit.fakes.memory_disk import MemoryDisk
 
 HASHED = encode_hash(hash_password(b"pw", new_salt(bytes(16), 4)))

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsad.server.config import ServerConfig
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.core.maintenance.auto_compaction import AutoCompaction, PeriodicCompaction, RevisionCompaction
 
 HOUR_S = 3600.0

@@ -12,7 +12,8 @@ from typing import Any
 import pytest
 
 from balsad.server.core.maintenance.backend_commits import CHANGE_OVERHEAD, LIGHT_BYTES, BackendCommits
-from balsad.server.storage import Backend, StorageError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.clusters.server_kit import in_loop, until
 from tests.kit.fakes.bolt_disks import FaultyDisk
 

@@ -8,17 +8,23 @@ from typing import Any
 
 import pytest
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.core.bootstrap import Booted, ExistingCluster, boot, needs_existing
-from balsad.server.env import Env
-from balsad.server.membership import Member as ClusterMember
-from balsad.server.membership import Version
+from balsad.server.env.protocols import Env
+from balsad.server.membership.member import Member as ClusterMember
+from balsad.server.membership.versions import Version
 from balsad.server.offline.seed import seed_empty
-from balsad.server.raft import ConfState, Entry, EntryType, HardState, Snapshot
-from balsad.server.storage import Backend, DataDir, Snapshotter, StorageError, schema
-from balsad.server.storage.wal import INLINE, Wal, WalOptions, WalSnapshot
-from balsad.server.v2store import Store as V2Store
-from balsad.server.v2store import save as save_tree
+from balsad.server.raft.messages import ConfState, Entry, EntryType, HardState, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.writer import Wal
+from balsad.server.v2store.saved import save as save_tree
+from balsad.server.v2store.store import Store as V2Store
 from tests.kit.clusters.server_kit import Clock, NoChance, config_of
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import PowerCut

@@ -10,7 +10,7 @@ import pytest
 
 from balsad.server.core.maintenance.backend_commits import BackendCommits
 from balsad.server.core.maintenance.compactions import Compactions
-from balsad.server.mvcc import CompactionJob
+from balsad.server.mvcc.compaction import CompactionJob
 from tests.kit.clusters.server_kit import in_loop, until
 
 

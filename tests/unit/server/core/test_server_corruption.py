@@ -8,7 +8,8 @@ from unittest.mock import Mock
 import pytest
 
 from balsad.server.core.maintenance.corruption import AskHash, CorruptionChecks, HashKv, minority
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from tests.kit.checkers.mvcc_model import Delete, apply, put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -17,7 +17,7 @@ from balsad.errors import (
     RequestTooLargeError,
     StoppedError,
 )
-from balsad.server.config import ServerConfig
+from balsad.server.config.server_config import ServerConfig
 from balsad.server.core.apply.dispatch import Applier
 from balsad.server.core.bootstrap import Booted
 from balsad.server.core.log.busy_poll import CREDIT_WANTED, WINDOW_S, BusyPoll
@@ -25,22 +25,23 @@ from balsad.server.core.log.driver import FEW, Driver
 from balsad.server.core.log.propose import PLAIN_PUT, PLAIN_TXN, Pending, Result
 from balsad.server.core.log.request_ids import RequestIds
 from balsad.server.core.peer_links import NoPeers, PeerLinks
-from balsad.server.membership import Cluster, Version
-from balsad.server.raft import (
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.versions import Version
+from balsad.server.raft.config import Config
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import (
     ConfChange,
     ConfChangeType,
-    Config,
     ConfState,
     Entry,
     HardState,
-    MemoryLog,
     Message,
     MessageType,
-    RawNode,
     Snapshot,
 )
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import Wal
+from balsad.server.raft.node import RawNode
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.writer import Wal
 from tests.kit.clusters.server_kit import Clock, NoChance, in_loop
 
 WAITING_BYTES_MAX = 1 << 20

@@ -7,7 +7,7 @@ import pytest
 from balsad.errors import NotLeaderError
 from balsad.server.core.log.propose import Pending
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.raft import ConfChange, ConfChangeType, Entry, Message, MessageType
+from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, Message, MessageType
 from tests.kit.clusters.server_kit import in_loop, request_bytes
 from tests.unit.server.core.test_server_driver import WAITING_BYTES_MAX, Links, World
 

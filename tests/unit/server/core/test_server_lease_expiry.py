@@ -10,7 +10,7 @@ import pytest
 from balsad.errors import LeaseNotFoundError, RequestTimedOutError, StoppedError
 from balsad.server.core.log.propose import Result
 from balsad.server.core.maintenance.lease_expiry import PENDING_MAX, PER_PASS, LeaseExpiry
-from balsad.server.lease import Lessor
+from balsad.server.lease.lessor import Lessor
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.storage import schema
 from tests.kit.fakes.memory_backend import MemoryBackend

@@ -6,17 +6,20 @@ from typing import Any
 
 import pytest
 
-from balsad.server.config import ServerConfig, StartError
+from balsad.server.config.server_config import ServerConfig, StartError
 from balsad.server.core.bootstrap import Booted, ExistingCluster, boot
 from balsad.server.core.levels import at_version, find_level, held_down_by
-from balsad.server.env import Env
-from balsad.server.membership import Cluster, Downgrade, Version
-from balsad.server.membership import Member as ClusterMember
+from balsad.server.env.protocols import Env
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Member as ClusterMember
+from balsad.server.membership.member_stores import Downgrade
+from balsad.server.membership.versions import Version
 from balsad.server.proto import membership_pb2, raft_internal_pb2
-from balsad.server.raft import Entry, EntryType, HardState
-from balsad.server.storage import Backend, schema
-from balsad.server.storage.wal import INLINE, WalOptions
-from balsad.server.v2store import Request, encode_request
+from balsad.server.raft.messages import Entry, EntryType, HardState
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.wal.options import INLINE, WalOptions
+from balsad.server.v2store.requests import Request, encode_request
 from tests.kit.clusters.server_kit import Clock, NoChance, config_of
 from tests.kit.fakes.bolt_disks import MappingDisk
 

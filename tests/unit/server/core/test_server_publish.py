@@ -16,9 +16,11 @@ from balsad.server.core.maintenance.cluster_version import VersionMonitor
 from balsad.server.core.maintenance.member_versions import MemberVersions
 from balsad.server.core.maintenance.publish import Publisher
 from balsad.server.core.peer_links import NoPeers, Peers
-from balsad.server.membership import Attributes, Cluster, Member, Version, encode_member
-from balsad.server.raft import ConfChange, ConfChangeType
-from balsad.server.v2store import decode_request
+from balsad.server.membership.cluster import Cluster
+from balsad.server.membership.member import Attributes, Member, encode_member
+from balsad.server.membership.versions import Version
+from balsad.server.raft.messages import ConfChange, ConfChangeType
+from balsad.server.v2store.requests import decode_request
 from tests.kit.clusters.server_kit import in_loop, until
 
 ME = 0xABC

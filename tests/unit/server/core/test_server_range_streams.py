@@ -10,7 +10,8 @@ from balsad.errors import CompactedError, FutureRevError
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.responses import HeaderBytes
 from balsad.server.core.reads.range_streams import CHUNK_BYTES, FIRST_KEYS, range_messages
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.proto import rpc_pb2 as rpc
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend

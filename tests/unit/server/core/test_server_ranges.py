@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from balsad.errors import CompactedError, FutureRevError
 from balsad.server.core.kv.ranges import execute_range
 from balsad.server.core.kv.responses import inner_header
-from balsad.server.lease import Lessor
-from balsad.server.mvcc import Store, key_of, lease_of, value_of, without_value
+from balsad.server.lease.lessor import Lessor
+from balsad.server.mvcc.key_value import key_of, lease_of, value_of, without_value
+from balsad.server.mvcc.store import Store
 from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.storage import schema

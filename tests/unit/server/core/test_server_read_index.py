@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 from balsad.errors import LeaderChangedError, RequestError, RequestTimedOutError, StoppedError
 from balsad.server.core.log.read_index import RETRY_S, ReadIndex
 from balsad.server.core.log.request_ids import RequestIds
-from balsad.server.raft import ReadState
+from balsad.server.raft.read_only import ReadState
 
 TIMEOUT_S = 7.0
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from balsad.server.auth import ANONYMOUS, Identity
+from balsad.server.auth.identity import ANONYMOUS, Identity
 from balsad.server.core.log.request_ids import RequestIds, id_field
 from balsad.server.proto import raft_internal_pb2
 

@@ -13,8 +13,8 @@ from balsad.server.core.apply.tally import Tally
 from balsad.server.core.kv import execute
 from balsad.server.core.kv.requests import names_revision, txn_of
 from balsad.server.core.kv.responses import inner_header
-from balsad.server.lease import Lessor
-from balsad.server.mvcc import Store
+from balsad.server.lease.lessor import Lessor
+from balsad.server.mvcc.store import Store
 from balsad.server.proto import kv_pb2
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.storage import schema

@@ -9,8 +9,9 @@ import pytest
 
 from balsad.server.core.maintenance.unsynced_watchers import GATHER_S, PAUSE_S, UnsyncedWatchers
 from balsad.server.core.timers import Timers
-from balsad.server.mvcc import NoLeases, Store
 from balsad.server.mvcc.catch_up import REVISIONS_PER_BATCH
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -10,7 +10,7 @@ import pytest
 
 from balsad.server.env import real
 from balsad.server.env.file_reads import FileReads, fits_page_cache
-from balsad.server.storage import Backend
+from balsad.server.storage.backend import Backend
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,10 @@ from math import inf
 import pytest
 
 from balsad.errors import LeaseExistError, LeaseNotFoundError, LeaseTTLTooLargeError
-from balsad.server.lease import LeaseExpiredError, Lessor, NotPrimaryError
-from balsad.server.mvcc import Store
+from balsad.server.lease.lessor import LeaseExpiredError, Lessor, NotPrimaryError
+from balsad.server.mvcc.store import Store
 from balsad.server.proto import lease_pb2
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

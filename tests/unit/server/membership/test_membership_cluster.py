@@ -12,23 +12,18 @@ from balsad.errors import (
     RequestError,
     TooManyLearnersError,
 )
-from balsad.server.membership import (
-    Attributes,
+from balsad.server.membership.cluster import (
     Cluster,
-    Downgrade,
-    IncompatibleVersionError,
-    Member,
     MemberAdded,
-    MemberFormatError,
     MemberPromoted,
     MemberRemoved,
     MemberRemovedError,
     MemberUpdated,
-    Version,
-    encode_member,
-    encode_promotion,
     peer_text,
 )
+from balsad.server.membership.member import Attributes, Member, MemberFormatError, encode_member, encode_promotion
+from balsad.server.membership.member_stores import Downgrade
+from balsad.server.membership.versions import IncompatibleVersionError, Version
 from balsad.server.raft.messages import ConfChange, ConfChangeType
 from tests.kit.fakes.member_fakes import FakeBuckets, FakeTree
 

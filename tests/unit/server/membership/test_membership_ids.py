@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsad.base.go import json as go_json
-from balsad.server.membership import cluster_id, format_id, member_id, parse_id, parse_urls
+from balsad.server.membership.ids import cluster_id, format_id, member_id, parse_id
+from balsad.server.membership.urls import parse_urls
 
 
 def test_ids_of_the_default_single_member_are_those_etcd_prints() -> None:

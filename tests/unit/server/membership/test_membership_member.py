@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.membership import (
+from balsad.server.membership.member import (
     Attributes,
     ConfChangeContext,
     Member,

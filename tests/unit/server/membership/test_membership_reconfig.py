@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from balsad.errors import LearnerNotReadyError, MemberNotEnoughStartedError, RequestError, UnhealthyError
-from balsad.server.membership import Connections, Member, check_add, check_learner_ready, check_promote, check_remove
+from balsad.server.membership.member import Member
+from balsad.server.membership.reconfig import Connections, check_add, check_learner_ready, check_promote, check_remove
 
 NOW = 100.0
 

@@ -2,8 +2,10 @@
 
 import pytest
 
-from balsad.server.mvcc import NoLeases, Store, catch_up
+from balsad.server.mvcc import catch_up
 from balsad.server.mvcc.catch_up import BYTES_PER_BATCH, INDEXED_CHANGES_MAX
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

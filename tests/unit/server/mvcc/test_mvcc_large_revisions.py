@@ -3,7 +3,8 @@
 import pytest
 
 from balsad.base.wire import bytes_field
-from balsad.server.mvcc import NoLeases, Store
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.mvcc.watch_retention import CLIENT_TICKS_MAX, WAIT_TICKS_MAX
 from balsad.server.proto import rpc_pb2
 from tests.kit.checkers.mvcc_model import put

@@ -11,9 +11,11 @@ import pytest
 from balsad.base.wire import uvarint
 from balsad.server.env.protocols import Mapping
 from balsad.server.env.real import RealDisk
-from balsad.server.mvcc import NoLeases, Store, WatchBatch
+from balsad.server.mvcc.event import WatchBatch
+from balsad.server.mvcc.protocols import NoLeases
 from balsad.server.mvcc.revision import KEY_BUCKET
-from balsad.server.storage import Backend
+from balsad.server.mvcc.store import Store
+from balsad.server.storage.backend import Backend
 from balsad.server.storage.bolt.check import check
 from tests.kit.checkers.bolt_history import leaf_ids
 from tests.robustness.property.test_mvcc_first_puts import PAGE, both_ways, index_of

@@ -7,9 +7,11 @@ from itertools import zip_longest
 
 import pytest
 
-from balsad.server.mvcc import NoLeases, RangeJob, Store, key_of
+from balsad.server.mvcc.key_value import key_of
 from balsad.server.mvcc.listing_counts import LISTINGS_MAX, MARKS_MAX
-from balsad.server.mvcc.store import ReadLimitError
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.range_job import RangeJob
+from balsad.server.mvcc.store import ReadLimitError, Store
 from tests.kit.checkers.mvcc_model import Delete, Op, Put, apply, put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -10,14 +10,17 @@ import pytest
 
 from balsad.errors import CompactedError, FutureRevError
 from balsad.server.env.real import real_env
-from balsad.server.lease import Lessor
-from balsad.server.mvcc import NoLeases, Store, StoreBackend, key_of, lease_of, value_of
+from balsad.server.lease.lessor import Lessor
 from balsad.server.mvcc.history import change_count, pack_change
 from balsad.server.mvcc.key_index import KeyIndex
+from balsad.server.mvcc.key_value import key_of, lease_of, value_of
+from balsad.server.mvcc.protocols import NoLeases, StoreBackend
 from balsad.server.mvcc.restore import FREEZE_KEYS_MIN
 from balsad.server.mvcc.revision import KEY_BUCKET, revision_key
+from balsad.server.mvcc.store import Store
 from balsad.server.mvcc.value_cache import ENTRY_OVERHEAD, ValueCache
-from balsad.server.storage import Backend, StorageError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.mvcc_model import Delete, Model, Op, Put, apply, put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -4,17 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.mvcc import (
-    PROGRESS_ID,
-    DuplicateWatchIdError,
-    EmptyWatchRangeError,
-    Event,
-    NoLeases,
-    Store,
-    WatchBatch,
-    WatchStream,
-)
 from balsad.server.mvcc.catch_up import BYTES_PER_BATCH, EVENTS_PER_PASS, REVISIONS_PER_BATCH
+from balsad.server.mvcc.event import Event, WatchBatch
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
+from balsad.server.mvcc.watch_stream import PROGRESS_ID, DuplicateWatchIdError, EmptyWatchRangeError, WatchStream
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.mvcc import NoLeases, Store, WatchBatch, WatchStream
 from balsad.server.mvcc.catch_up import INDEXED_CHANGES_MAX
+from balsad.server.mvcc.event import WatchBatch
+from balsad.server.mvcc.protocols import NoLeases
+from balsad.server.mvcc.store import Store
 from balsad.server.mvcc.watch import HELD_BYTES_MAX
+from balsad.server.mvcc.watch_stream import WatchStream
 from tests.kit.checkers.mvcc_model import put
 from tests.kit.fakes.memory_backend import MemoryBackend
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.config import Rotation
+from balsad.server.config.log_settings import Rotation
 from balsad.server.observe.audit_file import AuditFile
 from tests.kit.processes.running_server import wait_for
 

@@ -23,8 +23,8 @@ from balsad.server.peer.codec import (
     frame_message,
     is_link_heartbeat,
 )
-from balsad.server.raft import Entry, Message, MessageType
 from balsad.server.raft.codec import decode_entry, encode_entry, encode_message
+from balsad.server.raft.messages import Entry, Message, MessageType
 
 RECORDED = Path(__file__).parent / "recorded"
 LEADER, FOLLOWER = 0xAC06284A9F29D10C, 0x357B571546E31DB8

@@ -8,7 +8,7 @@ import pytest
 
 from balsad.server.proto import rpc_pb2 as rpc
 from balsad.server.proxy.leasing_txns import OPERATIONS_MAX, Write
-from balsad.server.transport import Call
+from balsad.server.transport.call import Call
 
 
 def put(key: bytes) -> rpc.RequestOp:

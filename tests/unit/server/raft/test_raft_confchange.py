@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import ConfChangeError, ConfChangeSingle, ConfState
 from balsad.server.raft.confchange import Changer, restore
+from balsad.server.raft.errors import ConfChangeError
+from balsad.server.raft.messages import ConfChangeSingle, ConfState
 from balsad.server.raft.tracker import Tracker
 
 VOTER, REMOVE, UPDATE, LEARNER = 0, 1, 2, 3

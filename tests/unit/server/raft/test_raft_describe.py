@@ -2,8 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import ConfState, Entry, HardState, Message, ReadState, Ready, Snapshot, SoftState
 from balsad.server.raft.kinds import APPEND_THREAD
+from balsad.server.raft.messages import ConfState, Entry, HardState, Message, Snapshot
+from balsad.server.raft.read_only import ReadState
+from balsad.server.raft.ready import Ready, SoftState
 from tests.kit.clusters.raft_text import describe_message, describe_ready, quote
 
 

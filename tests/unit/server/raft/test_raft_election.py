@@ -4,19 +4,11 @@ from typing import Any
 
 import pytest
 
-from balsad.server.raft import (
+from balsad.server.raft.kinds import (
+    CAMPAIGN_TRANSFER,
     CANDIDATE,
     FOLLOWER,
     LEADER,
-    PRE_CANDIDATE,
-    ConfChange,
-    Entry,
-    HardState,
-    Message,
-    RawNode,
-)
-from balsad.server.raft.kinds import (
-    CAMPAIGN_TRANSFER,
     MSG_APP,
     MSG_APP_RESP,
     MSG_HEARTBEAT,
@@ -25,7 +17,10 @@ from balsad.server.raft.kinds import (
     MSG_TIMEOUT_NOW,
     MSG_VOTE,
     MSG_VOTE_RESP,
+    PRE_CANDIDATE,
 )
+from balsad.server.raft.messages import ConfChange, Entry, HardState, Message
+from balsad.server.raft.node import RawNode
 from tests.kit.clusters.raft_cluster import Cluster, entry, make_node, work
 
 

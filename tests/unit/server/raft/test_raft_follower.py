@@ -2,17 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import (
-    FOLLOWER,
-    ConfState,
-    HardState,
-    Message,
-    ProposalDroppedError,
-    RawNode,
-    ReadState,
-    Snapshot,
-)
+from balsad.server.raft.errors import ProposalDroppedError
 from balsad.server.raft.kinds import (
+    FOLLOWER,
     MSG_APP,
     MSG_APP_RESP,
     MSG_HEARTBEAT,
@@ -22,6 +14,9 @@ from balsad.server.raft.kinds import (
     MSG_SNAP,
     MSG_TRANSFER_LEADER,
 )
+from balsad.server.raft.messages import ConfState, HardState, Message, Snapshot
+from balsad.server.raft.node import RawNode
+from balsad.server.raft.read_only import ReadState
 from tests.kit.clusters.raft_cluster import entry, make_log, make_node, stored, work
 
 

@@ -2,23 +2,10 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import (
+from balsad.server.raft.errors import ProposalDroppedError, SnapshotTemporarilyUnavailableError
+from balsad.server.raft.kinds import (
     FOLLOWER,
     LEADER,
-    ConfChange,
-    ConfChangeSingle,
-    ConfChangeV2,
-    ConfState,
-    Entry,
-    MemoryLog,
-    Message,
-    ProposalDroppedError,
-    RawNode,
-    ReadState,
-    Snapshot,
-    SnapshotTemporarilyUnavailableError,
-)
-from balsad.server.raft.kinds import (
     MSG_APP,
     MSG_APP_RESP,
     MSG_HEARTBEAT,
@@ -28,6 +15,10 @@ from balsad.server.raft.kinds import (
     MSG_SNAP,
     MSG_VOTE_RESP,
 )
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Entry, Message, Snapshot
+from balsad.server.raft.node import RawNode
+from balsad.server.raft.read_only import ReadState
 from balsad.server.raft.tracker import PROBE, REPLICATE, SNAPSHOT
 from tests.kit.clusters.raft_cluster import Cluster, entry, make_log, make_node, work
 

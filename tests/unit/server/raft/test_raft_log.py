@@ -2,8 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import CompactedError, ConfState, Entry, RaftPanic, Snapshot
+from balsad.server.raft.errors import CompactedError, RaftPanic
 from balsad.server.raft.log import UNKNOWN, RaftLog
+from balsad.server.raft.messages import ConfState, Entry, Snapshot
 from balsad.server.raft.sizes import entries_size
 from tests.kit.clusters.raft_cluster import make_log, stored
 

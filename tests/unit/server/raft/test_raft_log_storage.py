@@ -2,17 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import (
-    CompactedError,
-    ConfState,
-    Entry,
-    HardState,
-    MemoryLog,
-    RaftPanic,
-    Snapshot,
-    SnapshotOutOfDateError,
-    UnavailableError,
-)
+from balsad.server.raft.errors import CompactedError, RaftPanic, SnapshotOutOfDateError, UnavailableError
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfState, Entry, HardState, Snapshot
 from balsad.server.raft.sizes import entries_size, entry_size
 from tests.kit.clusters.raft_cluster import stored
 

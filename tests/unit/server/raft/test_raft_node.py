@@ -4,26 +4,13 @@ from typing import Any
 
 import pytest
 
-from balsad.server.raft import (
+from balsad.server.raft.codec import decode_conf_change
+from balsad.server.raft.errors import ConfigError, RaftPanic, StepLocalMessageError, StepPeerNotFoundError
+from balsad.server.raft.events import EVENTS_MAX
+from balsad.server.raft.kinds import (
     APPEND_THREAD,
     APPLY_THREAD,
     LEADER,
-    ConfChange,
-    ConfChangeType,
-    ConfigError,
-    ConfState,
-    HardState,
-    MemoryLog,
-    Message,
-    RaftPanic,
-    RawNode,
-    Snapshot,
-    StepLocalMessageError,
-    StepPeerNotFoundError,
-)
-from balsad.server.raft.codec import decode_conf_change
-from balsad.server.raft.events import EVENTS_MAX
-from balsad.server.raft.kinds import (
     MSG_APP,
     MSG_APP_RESP,
     MSG_BEAT,
@@ -35,6 +22,9 @@ from balsad.server.raft.kinds import (
     MSG_STORAGE_APPLY,
     MSG_STORAGE_APPLY_RESP,
 )
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import ConfChange, ConfChangeType, ConfState, HardState, Message, Snapshot
+from balsad.server.raft.node import RawNode
 from tests.kit.clusters.raft_cluster import entry, make_log, make_node, save, stored, work
 
 

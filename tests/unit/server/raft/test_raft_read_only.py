@@ -1,7 +1,8 @@
 from __future__ import annotations
 
-from balsad.server.raft import Configuration, Message
+from balsad.server.raft.messages import Message
 from balsad.server.raft.read_only import ReadOnly
+from balsad.server.raft.tracker import Configuration
 
 THREE = Configuration((1, 2, 3))
 

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from balsad.server.raft import FOLLOWER, LEADER, NO_TURN, PRE_CANDIDATE
+from balsad.server.raft.kinds import FOLLOWER, LEADER, PRE_CANDIDATE
+from balsad.server.raft.succession import NO_TURN
 from tests.kit.clusters.raft_cluster import Cluster, entry
 
 

@@ -2,9 +2,9 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import Configuration, Progress, RaftPanic
+from balsad.server.raft.errors import RaftPanic
 from balsad.server.raft.quorum import VOTE_LOST, VOTE_PENDING, VOTE_WON
-from balsad.server.raft.tracker import PROBE, REPLICATE, SNAPSHOT, Inflights, Tracker
+from balsad.server.raft.tracker import PROBE, REPLICATE, SNAPSHOT, Configuration, Inflights, Progress, Tracker
 
 
 def progress(match: int = 1, next: int = 5, *, window: int = 256) -> Progress:

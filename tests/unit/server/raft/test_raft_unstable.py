@@ -2,7 +2,8 @@ from __future__ import annotations
 
 import pytest
 
-from balsad.server.raft import ConfState, Entry, RaftPanic, Snapshot
+from balsad.server.raft.errors import RaftPanic
+from balsad.server.raft.messages import ConfState, Entry, Snapshot
 from balsad.server.raft.unstable import Unstable
 from tests.kit.clusters.raft_cluster import stored
 

@@ -9,16 +9,14 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import (
-    Backend,
-    BucketNotFoundError,
-    CorruptDatabaseError,
-    DatabaseLockedError,
-    StorageError,
-    defragment,
-    schema,
-)
-from balsad.server.storage.bolt import Database, check, hash_contents
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.db import Database
+from balsad.server.storage.bolt.digest import hash_contents
+from balsad.server.storage.bolt.errors import BucketNotFoundError, CorruptDatabaseError, DatabaseLockedError
+from balsad.server.storage.defrag import defragment
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.bolt_history import BUCKETS, History, content_hash, leaf_ids, snapshot_bytes
 from tests.kit.fakes.bolt_disks import FaultyDisk
 

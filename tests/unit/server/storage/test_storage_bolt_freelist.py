@@ -7,7 +7,7 @@ from array import array
 
 import pytest
 
-from balsad.server.storage import CorruptDatabaseError
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
 from balsad.server.storage.bolt.freelist import Freelist, freelist_of, read_freelist_page
 from balsad.server.storage.bolt.page import FREELIST, HEADER
 

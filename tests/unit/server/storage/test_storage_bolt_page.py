@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import CorruptDatabaseError
 from balsad.server.storage.bolt.db import empty_database
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
 from balsad.server.storage.bolt.meta import Meta, decode_meta, encode_meta, fnv1a, read_metas
 from balsad.server.storage.bolt.page import (
     Branch,

@@ -10,12 +10,14 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import BucketNotFoundError, CorruptDatabaseError, StorageError
-from balsad.server.storage.bolt import FILL_APPEND, FILL_DEFAULT, Database, WriteTx, check
-from balsad.server.storage.bolt.db import empty_database
+from balsad.server.storage.bolt.check import check
+from balsad.server.storage.bolt.db import Database, empty_database
+from balsad.server.storage.bolt.errors import BucketNotFoundError, CorruptDatabaseError
 from balsad.server.storage.bolt.meta import Meta, encode_meta
 from balsad.server.storage.bolt.page import BUCKET_HEADER, FREELIST, HEADER, encode_leaf, key_at, used_size
 from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.bolt.tx import FILL_APPEND, FILL_DEFAULT, WriteTx
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.bolt_history import leaf_ids
 
 DISK = RealDisk()

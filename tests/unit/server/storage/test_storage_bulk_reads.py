@@ -9,8 +9,8 @@ from struct import pack, unpack_from
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import Backend
-from balsad.server.storage.bolt import CorruptDatabaseError
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.errors import CorruptDatabaseError
 from balsad.server.storage.bolt.page import packed_items
 from tests.kit.checkers.bolt_history import leaf_ids
 

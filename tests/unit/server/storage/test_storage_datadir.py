@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import DataDir, DataDirKind, StorageError
+from balsad.server.storage.datadir import DataDir, DataDirKind
+from balsad.server.storage.errors import StorageError
 from balsad.sim.disk import SimDisk, Volume
 from balsad.sim.loop import Process, Timeline
 

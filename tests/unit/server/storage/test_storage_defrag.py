@@ -8,9 +8,12 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.storage import Backend, DefragJob, Next, StorageError, defrag, defragment, schema
-from balsad.server.storage.bolt import check
+from balsad.server.storage import defrag, schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.bolt.check import check
 from balsad.server.storage.bolt.page import used_size
+from balsad.server.storage.defrag import DefragJob, Next, defragment
+from balsad.server.storage.errors import StorageError
 from tests.kit.checkers.bolt_history import History
 
 KEY = schema.KEY

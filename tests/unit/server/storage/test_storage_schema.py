@@ -9,7 +9,8 @@ import pytest
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import rpc_pb2
 from balsad.server.raft.messages import ConfState
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 
 @pytest.fixture

@@ -7,13 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import RealDisk
 from balsad.server.proto import snap_pb2
 from balsad.server.raft.codec import encode_snapshot
 from balsad.server.raft.messages import ConfState, Snapshot
-from balsad.server.storage import SnapError, Snapshotter, StorageError, WalSnapshot
-from balsad.server.storage.snap import decode_snap_file, encode_snap_file, snap_name
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import SnapError, Snapshotter, decode_snap_file, encode_snap_file, snap_name
+from balsad.server.storage.wal.record import WalSnapshot
 
 DISK: Disk = RealDisk()
 

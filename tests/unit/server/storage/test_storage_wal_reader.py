@@ -8,10 +8,13 @@ from pathlib import Path
 import pytest
 
 from balsad.server.env.real import RealDisk
-from balsad.server.raft import CompactedError, Entry, EntryType, MemoryLog
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import NO_SYNC, Wal, WalOptions
+from balsad.server.raft.errors import CompactedError
+from balsad.server.raft.log_storage import MemoryLog
+from balsad.server.raft.messages import Entry, EntryType
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.options import NO_SYNC, WalOptions
 from balsad.server.storage.wal.reader import EntryReader
+from balsad.server.storage.wal.writer import Wal
 
 
 def entries(term: int, first: int, last: int) -> list[Entry]:

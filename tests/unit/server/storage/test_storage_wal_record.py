@@ -11,7 +11,7 @@ from balsad.base.wire import WireError
 from balsad.server.env.real import RealDisk
 from balsad.server.raft.codec import decode_entry, decode_hard_state, encode_entry
 from balsad.server.raft.messages import ConfState, Entry, HardState
-from balsad.server.storage.wal import INLINE, Wal, WalOptions
+from balsad.server.storage.wal.options import INLINE, WalOptions
 from balsad.server.storage.wal.record import (
     CRC,
     ENTRY,
@@ -31,6 +31,7 @@ from balsad.server.storage.wal.record import (
     frame_record,
     is_torn,
 )
+from balsad.server.storage.wal.writer import Wal
 
 # The head of a log of etcd 3.5.1: a new member "default", its election, one put ("k1", "v").
 ETCD_LOG = bytes.fromhex(

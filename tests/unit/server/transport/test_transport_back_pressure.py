@@ -8,10 +8,10 @@ from struct import pack
 import pytest
 
 from balsad.client.http2 import ClientConnection
-from balsad.server.transport import Limits
 from balsad.server.transport.admission import HOLD_S
 from balsad.server.transport.budget import STALL_S
 from balsad.server.transport.http2_base import PASSING_CALLS_MAX
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import RST, RawClient, RawHttp1, Toy, frame, settings, window_update
 
 BUDGET = 1_000_000

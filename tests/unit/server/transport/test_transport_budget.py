@@ -7,7 +7,7 @@ import logging
 import pytest
 
 from balsad.server.observe.limit_log import INTERVAL_S, Limit, LimitLog
-from balsad.server.transport import Limits
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import RawClient, RawHttp1, Toy, settings
 
 

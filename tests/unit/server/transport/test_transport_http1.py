@@ -7,7 +7,7 @@ import tracemalloc
 
 import pytest
 
-from balsad.server.transport import Limits
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import RawHttp1, Toy
 
 DATE = b"Date: Tue, 14 Nov 2023 22:13:20 GMT\r\n"

@@ -7,7 +7,7 @@ from struct import pack, unpack
 
 import pytest
 
-from balsad.server.transport import Limits
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import (
     DATA,
     END_HEADERS,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from struct import pack
 
 from balsad.base.http2_frames import window_update
-from balsad.server.transport import Limits
 from balsad.server.transport.http2_control import BANDWIDTH_ACK_DELAY_S, BANDWIDTH_PING
+from balsad.server.transport.limits import Limits
 from tests.kit.fakes.wire import (
     ACK,
     DATA,

@@ -7,19 +7,19 @@ import pytest
 from balsad.base.wire import WireError
 from balsad.errors import UnknownError
 from balsad.server.proto import etcdserver_pb2, raft_internal_pb2, rpc_pb2
-from balsad.server.v2store import (
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event
+from balsad.server.v2store.requests import (
     ClusterVersionPut,
-    Event,
     MemberAttributesPut,
     Request,
-    Store,
-    V2Error,
     apply_request,
     decode_request,
     encode_request,
-    errors,
     is_request,
 )
+from balsad.server.v2store.store import Store
 
 FULL = Request(
     id=2**64 - 1,

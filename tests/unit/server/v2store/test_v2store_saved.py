@@ -10,18 +10,13 @@ import pytest
 
 from balsad.base.go import timestamps
 from balsad.base.go.timestamps import NS
-from balsad.server.v2store import (
-    RecoveryJob,
-    SavedStoreError,
-    SaveJob,
-    Store,
-    V2Error,
-    encode_event,
-    recover,
-    save,
-    saved,
-)
+from balsad.server.v2store import saved
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import encode_event
 from balsad.server.v2store.node import Node
+from balsad.server.v2store.recovery import RecoveryJob, SavedStoreError, recover
+from balsad.server.v2store.saved import SaveJob, save
+from balsad.server.v2store.store import Store
 
 NOW = 1_700_000_000 * NS
 

@@ -7,7 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from balsad.base.go.timestamps import NS
-from balsad.server.v2store import Event, Store, V2Error, encode_event, errors
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event, encode_event
+from balsad.server.v2store.store import Store
 
 NOW = 1_700_000_000 * NS
 

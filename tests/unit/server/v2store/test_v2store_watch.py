@@ -7,7 +7,10 @@ from collections.abc import Callable
 import pytest
 
 from balsad.base.go.timestamps import NS
-from balsad.server.v2store import Store, V2Error, Watcher, errors
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.store import Store
+from balsad.server.v2store.watcher_hub import Watcher
 
 NOW = 1_700_000_000 * NS
 

@@ -45,13 +45,14 @@ from balsad.balsadm.backup.formats.timeline import DIVERGED, ClusterIdentity, Re
 from balsad.balsadm.backup.formats.times import ClusterClock
 from balsad.balsadm.backup.members.continuity import check_newer_backup, find_break, identify, read_anchor, read_digests
 from balsad.balsadm.backup.members.member import StreamEndedError, choose_endpoint
-from balsad.balsadm.base.problem import HistoryInUse, PolicyOutdated, Problem, reason
+from balsad.balsadm.base.problem import HistoryInUse, PolicyOutdated, Problem
 from balsad.balsadm.cluster.call_problem import problem_of_call
+from balsad.base.go.errors import reason
 from balsad.client.client import Client
 from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 
 _TIMELINE_PAUSE_S_MAX: Final = 600.0
 _ERRORS: Final = (RequestError, Problem, OSError, SegmentError, OpsError, StorageError, StreamEndedError)

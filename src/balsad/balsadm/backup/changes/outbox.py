@@ -26,7 +26,8 @@ from balsad.balsadm.backup.formats.anchor import Anchor, digest_revisions, make_
 from balsad.balsadm.backup.formats.observations import Delay, Record, parse_record
 from balsad.balsadm.backup.formats.packing import AGE, ZSTD, Packer, best_compression
 from balsad.balsadm.backup.formats.segment import HEAD, Segment, SegmentError, parse_name
-from balsad.balsadm.base.problem import Problem, os_errors_as, reason
+from balsad.balsadm.base.problem import Problem, os_errors_as
+from balsad.base.go.errors import reason
 
 QUEUED: Final = ".new"
 

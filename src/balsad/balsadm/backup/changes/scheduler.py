@@ -28,7 +28,8 @@ from balsad.balsadm.backup.restore_points.users import (
 )
 from balsad.balsadm.backup.verification.chains import needs_verification
 from balsad.balsadm.backup.verification.pruning import check_before_segments_expire
-from balsad.balsadm.base.problem import PolicyOutdated, Problem, reason
+from balsad.balsadm.base.problem import PolicyOutdated, Problem
+from balsad.base.go.errors import reason
 
 _RETRY_S_MAX: Final = 900.0
 _PURGE_S: Final = 86400.0

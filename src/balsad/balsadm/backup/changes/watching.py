@@ -40,9 +40,9 @@ from balsad.balsadm.backup.members.member import (
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.problem import NoMemberToWatch, Problem
 from balsad.balsadm.cluster.members import single_endpoint
-from balsad.client.channel import RpcStream
 from balsad.client.client import Client
 from balsad.client.loops import sleep
+from balsad.client.rpc_stream import RpcStream
 from balsad.errors import Code, NoLeaderError, RequestError
 from balsad.server.offline.db_file import compacted_revision, open_view
 

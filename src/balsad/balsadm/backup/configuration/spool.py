@@ -21,8 +21,9 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from balsad.balsadm.backup.formats.manifest import FileFacts
-from balsad.balsadm.base.problem import Problem, os_errors_as, reason
+from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.state_dir import STALE_S
+from balsad.base.go.errors import reason
 
 _FILES: Final = ("run.json", "parts.jsonl", "snapshot.db")
 DRILL: Final = "drill-"

@@ -14,7 +14,7 @@ from balsad.balsadm.backup.formats.anchor import digest_revisions
 from balsad.base.wire import uvarint
 from balsad.server.lease.lessor import decode_lease, lease_key
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 _BYTES_AT_ONCE: Final = 4 << 20
 _END: Final = b"\xff" * 18

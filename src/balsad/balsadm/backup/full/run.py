@@ -40,8 +40,9 @@ from balsad.balsadm.backup.verification.pruning import remove_expired_backups
 from balsad.balsadm.backup.verification.verify import SOURCE_FAULTS, record_verdict
 from balsad.balsadm.base.ahead import THREADS, in_order
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import BackupAltered, BackupRunning, Problem, SystemFailure, TimelineChanged, reason
+from balsad.balsadm.base.problem import BackupAltered, BackupRunning, Problem, SystemFailure, TimelineChanged
 from balsad.balsadm.output.progress import stage
+from balsad.base.go.errors import reason
 
 _MIB: Final = 1 << 20
 PARTS_WANTED: Final = 64

@@ -13,12 +13,13 @@ from balsad.balsadm.backup.formats.segment import changes
 from balsad.balsadm.backup.formats.timeline import Reason
 from balsad.balsadm.backup.formats.watch_response import parse_response
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
-from balsad.client.channel import RpcStream
+from balsad.balsadm.cluster.members import run_concurrently, single_endpoint
+from balsad.balsadm.cluster.probing import reach
 from balsad.client.client import Client
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.errors import error_of_reason
 from balsad.client.messages import ResponseHeader, StatusResponse, WatchCreateRequest, WatchRequest, WatchResponse
+from balsad.client.rpc_stream import RpcStream
 from balsad.errors import RequestError
 
 WATCH: Final = "/etcdserverpb.Watch/Watch"

@@ -31,7 +31,7 @@ from balsad.balsadm.config.target_kinds import (
     KINDS,
     kind_of_store,
 )
-from balsad.balsadm.k8s import to_yaml
+from balsad.balsadm.k8s.yaml_text import to_yaml
 from balsad.balsadm.kubectl.statefulset import StatefulSet
 from balsad.balsadm.texts import Note
 

@@ -18,8 +18,9 @@ from typing import Final
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed, normalize_url
 from balsad.balsadm.base.disk_space import RESERVE_BYTES
 from balsad.balsadm.base.files import make_private_directory, private_opener, sync_directory
-from balsad.balsadm.base.problem import Problem, os_errors_as, reason
+from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.state_dir import STALE_S
+from balsad.base.go.errors import reason
 from balsad.server.env.portable import sync
 
 # Some file systems have no hard links.

@@ -19,8 +19,9 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from balsad.balsadm.backup.targets import PAGE_ITEMS, Item, Target
-from balsad.balsadm.base.problem import USAGE, Problem, extra_package, reason
+from balsad.balsadm.base.problem import USAGE, Problem, extra_package
 from balsad.balsadm.config.target_kinds import AWS_PROFILES, INSTANCE, kind_of
+from balsad.base.go.errors import reason
 
 T = TypeVar("T")
 Items = list[Item]

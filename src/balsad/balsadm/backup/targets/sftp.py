@@ -23,7 +23,7 @@ from urllib.parse import unquote, urlsplit
 from balsad.balsadm.backup.targets import TEMPORARY_PREFIX, Item, MountedTarget, is_listed
 from balsad.balsadm.base.files import PRIVATE_DIRECTORY, PRIVATE_FILE
 from balsad.balsadm.base.problem import USAGE, Problem, extra_package
-from balsad.balsadm.cluster.members import why_unreachable
+from balsad.balsadm.cluster.probing import why_unreachable
 
 T = TypeVar("T")
 Items = list[Item]

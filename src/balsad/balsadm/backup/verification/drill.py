@@ -33,7 +33,7 @@ from balsad.balsadm.output.progress import Advance, showing_stages, stage
 if TYPE_CHECKING:
     from balsad.balsadm.backup.members.source import LiveHash
     from balsad.client import Client
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
 
 PAGE_KEYS: Final = 2000
 PREFIXES_MAX: Final = 2000
@@ -219,7 +219,7 @@ async def examine(
 
 def restore(path: str, data_dir: str, *, pages: bool) -> str:
     """Create a data dir for a single member from a db file."""
-    from balsad.server.embed.member import PEER_URL
+    from balsad.server.embed import PEER_URL
     from balsad.server.env.real import UnsyncedDisk
     from balsad.server.offline.restore import RestoreOptions, snapshot_restore
 
@@ -250,7 +250,8 @@ def _check_hash(path: str) -> None:
 
 def _disable_auth(disk: Disk, path: str) -> None:
     """Only the test reads this copy, and it has no password."""
-    from balsad.server.storage import Backend, schema
+    from balsad.server.storage import schema
+    from balsad.server.storage.backend import Backend
 
     with closing(Backend.open(disk, path, appends=True)) as backend:
         if backend.get(schema.AUTH, schema.AUTH_ENABLED) == b"\x01":

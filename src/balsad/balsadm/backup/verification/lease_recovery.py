@@ -16,11 +16,11 @@ from balsad.balsadm.backup.formats.segment import LeaseList, SegmentError, lease
 from balsad.balsadm.backup.restore_points.outcomes import RestorePoint
 from balsad.balsadm.backup.verification.verify import fetch
 from balsad.balsadm.base.problem import Problem
-from balsad.client.codec import decode
+from balsad.client.encoding import decode
 from balsad.client.messages import KeyValue
 from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 _LATE_SEGMENTS: Final = 3
 """A TTL whose request failed is stored with one of the next segments."""

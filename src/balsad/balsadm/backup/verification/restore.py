@@ -24,11 +24,14 @@ from balsad.balsadm.backup.formats.segment import Change, SegmentError, lease_tt
 from balsad.balsadm.backup.verification.lease_recovery import NearestLists, choose_leases, read_lease_use
 from balsad.balsadm.backup.verification.verify import fetch
 from balsad.balsadm.base.disk_space import require_space
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
+from balsad.base.go.errors import reason
 from balsad.server.lease.lessor import Lease, decode_lease, encode_lease, lease_key
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.scan_disk import ScratchDisk
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 
 UNKNOWN_TTL_S: Final = 60
 """For a lease that ended before the archiver could request its TTL."""

@@ -46,8 +46,8 @@ from balsad.balsadm.cluster.session import FAILURES
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.invocation.archiving import describe_reason
 from balsad.balsadm.invocation.context import Context
+from balsad.base.go.sizes import humanize_bytes
 from balsad.ctl.console import Exit
-from balsad.ctl.go_text import humanize_bytes
 
 
 def run(context: Context) -> None:

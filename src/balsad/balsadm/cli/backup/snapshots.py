@@ -20,7 +20,7 @@ from balsad.balsadm.history.sources import is_file, snapshot_file, stored_snapsh
 from balsad.balsadm.history.stored_snapshots import StoredSnapshot, find_snapshot, list_snapshots, newest_snapshot
 from balsad.balsadm.history.v2_keys import read_v2
 from balsad.balsadm.invocation.context import Context
-from balsad.ctl.go_text import humanize_bytes
+from balsad.base.go.sizes import humanize_bytes
 
 _PAGE_BYTES_MIN = 512
 

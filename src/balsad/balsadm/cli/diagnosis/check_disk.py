@@ -9,13 +9,14 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.operation import file_access
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import find_running
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import FilesInUse, Machine, machine_of
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import file_access
 from balsad.balsadm.operations.engine.file_access import open_files, with_files_in_use
 from balsad.balsadm.output.printer import Output
 from balsad.balsadm.performance.disk_check import (

@@ -6,7 +6,6 @@ from typing import Final
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import USAGE, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cli.diagnosis.du_members import report_hosts, report_sizes
 from balsad.balsadm.cluster.members import MemberStatus, free_db_bytes, probe_cluster
 from balsad.balsadm.cluster.probing import reach
@@ -20,6 +19,7 @@ from balsad.balsadm.history.usage import (
 )
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.space_advice import advising_if_stopped, report_responsible
+from balsad.base.go.sizes import humanize_bytes
 from balsad.ctl.go_text import bytes_of
 from balsad.errors import RequestError
 
@@ -33,7 +33,7 @@ def run(context: Context) -> None:
         if value < 0:
             raise Problem("du-negative", code=USAGE, flag=flag, value=value)
     usage = _measure(context, bytes_of(context.args[0] if context.args else ""), depth)
-    members = [] if context.flags.text("backup") else _add_largest_file(context, usage)
+    members = _add_largest_file(context, usage)
     everything = usage.largest()
     shown = everything[: limit or None]
     keys, size = sum(part.keys for part in everything), sum(part.size for part in everything)
@@ -113,17 +113,14 @@ def _report_history(context: Context, usage: Usage) -> None:
 
 
 def _measure(context: Context, root: bytes, depth: int) -> Usage:
-    point, backup = context.flags.text("at"), context.flags.text("backup")
-    if point:
-        context.reject_flags("backup", because="--at")
-    if not point and not backup:
+    point = context.flags.text("at")
+    if not point:
         with advising_if_stopped(context.session, context.output):
             context.session.call(reach(context.session.client, context.session.timeout_s))
             return context.session.call(measure_cluster(context.session.client, root, depth))
     from balsad.balsadm.history.file import reading
     from balsad.balsadm.history.sources import names_source, snapshot_file
 
-    is_source = bool(backup) or names_source(context.sources, point)
-    backup, when = (backup or point, "") if is_source else ("backup:latest", point)
+    backup, when = (point, "") if names_source(context.sources, point) else ("backup:latest", point)
     with snapshot_file(context.sources, backup, when, needs_users=False) as path, reading(backup):
         return measure_file(path, root, depth)

@@ -13,7 +13,6 @@ from balsad.balsadm.base.next_command import (
     restart_with,
 )
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.connection import page_tls
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.probing import why_unreachable
@@ -25,6 +24,7 @@ from balsad.balsadm.hosts.usage import UsageQuery, may_have_v2_keys
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.performance.host_probe import HostProbe, probe_of
 from balsad.balsadm.performance.sampler import reachable_members
+from balsad.base.go.sizes import humanize_bytes
 
 _DIFFERENT_SHARE: Final = 0.1
 _PREFIXES_SHOWN: Final = 5

@@ -6,7 +6,7 @@ import os
 import sys
 from typing import IO, Final
 
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.cli.diagnosis.top_view import LOGGED_COLUMNS, logged_cells
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.output.printer import Output
@@ -15,6 +15,7 @@ from balsad.balsadm.performance.slow_log import SlowLog
 from balsad.balsadm.survey.logs import messages
 from balsad.balsadm.survey.logs.log_ranking import LoggedMessage, rank_messages
 from balsad.balsadm.texts import Texts
+from balsad.base.go.errors import reason
 
 _ROWS_MAX: Final = 5
 _LOG_BYTES_MAX: Final = 64 << 20

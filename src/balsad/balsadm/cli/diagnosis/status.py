@@ -22,7 +22,7 @@ from balsad.balsadm.operations.engine.leftovers import of_journals
 from balsad.balsadm.output.report import NextStep, Report
 from balsad.balsadm.output.terminal import Color, Colored
 from balsad.balsadm.survey.readings.cluster import MemberFacts
-from balsad.ctl.go_text import humanize_bytes
+from balsad.base.go.sizes import humanize_bytes
 
 WATCH_S: Final = 2.0
 _LEFTOVER_BYTES_MIN: Final = 1 << 30

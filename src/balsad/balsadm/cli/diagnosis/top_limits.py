@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Final
 
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.performance.samples import ClusterSample, MemberSample
 from balsad.balsadm.performance.shortages import cpu_limit, describe_client, describe_holdings, memory_share
 from balsad.balsadm.texts import Texts
+from balsad.base.go.sizes import humanize_bytes
 
 _RECENT_START_S: Final = 3600
 

@@ -12,7 +12,6 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import FAILED
 from balsad.balsadm.base.redaction import redact
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.base.times import format_local_time
 from balsad.balsadm.cli.diagnosis.top_limits import describe_largest, describe_limits, usage_fields
 from balsad.balsadm.output.columns import columns, terminal_width, width, wrap
@@ -26,6 +25,7 @@ from balsad.balsadm.performance.shortages import SHORTAGES
 from balsad.balsadm.performance.traffic import Traffic, ranked_addresses, total_traffic
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.message import statement_of
+from balsad.base.go.sizes import humanize_bytes
 from balsad.base.load import Load
 
 if TYPE_CHECKING:

@@ -11,12 +11,18 @@ from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.keys.copy_diff import Point, advise_way_back, show_sides
 from balsad.balsadm.cli.names import check_is_key, limit_of, name_of, shown
-from balsad.balsadm.history import FileState, LiveState, State, Version, differences
+from balsad.balsadm.history.changes import differences
+from balsad.balsadm.history.file import FileState
+from balsad.balsadm.history.live import LiveState
 from balsad.balsadm.history.points import BACKUP, FILE, with_stored, with_stored_deletions
 from balsad.balsadm.history.reporting import time_text
+from balsad.balsadm.history.state import State, Version
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
-from balsad.balsadm.k8s import UnreadableValueError, decode, find_stored, to_yaml
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.stored import find_stored
+from balsad.balsadm.k8s.values import decode
+from balsad.balsadm.k8s.yaml_text import to_yaml
 from balsad.client.messages import KeyValue
 from balsad.ctl.go_text import bytes_of
 

@@ -10,13 +10,15 @@ from contextlib import ExitStack, contextmanager, suppress
 from balsad.balsadm.base.problem import FAILED, USAGE, NotPermitted, ObjectsNotPermitted, Problem
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cli.names import shown
-from balsad.balsadm.history import State
 from balsad.balsadm.history.kinds import DEFINITIONS, custom_kinds, is_own, nearest
 from balsad.balsadm.history.objects import Object, below, in_directory, likely_directory, objects
-from balsad.balsadm.history.state import common_start
+from balsad.balsadm.history.state import State, common_start
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.copy_names import open_point
-from balsad.balsadm.k8s import How, UnreadableValueError, decode, find_stored, to_yaml
+from balsad.balsadm.k8s.compressed import UnreadableValueError
+from balsad.balsadm.k8s.stored import How, find_stored
+from balsad.balsadm.k8s.values import decode
+from balsad.balsadm.k8s.yaml_text import to_yaml
 from balsad.balsadm.operations.k8s_objects import ParentKind, find_parent_kind
 from balsad.client.messages import KeyValue
 

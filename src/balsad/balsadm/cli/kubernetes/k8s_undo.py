@@ -32,7 +32,6 @@ from balsad.balsadm.cli.kubernetes.k8s import (
 from balsad.balsadm.cli.kubernetes.k8s_delete import (
     choose,
 )
-from balsad.balsadm.history import State
 from balsad.balsadm.history.copies import read_copy
 from balsad.balsadm.history.object_layout import ObjectLayout
 from balsad.balsadm.history.objects import (
@@ -40,6 +39,7 @@ from balsad.balsadm.history.objects import (
     is_being_deleted,
 )
 from balsad.balsadm.history.points import with_stored
+from balsad.balsadm.history.state import State
 from balsad.balsadm.history.verified_state import verified
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.write_target import require_one_cluster

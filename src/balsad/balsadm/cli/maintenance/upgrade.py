@@ -10,10 +10,11 @@ from balsad.balsadm.base.journal import Journal
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
-from balsad.balsadm.cli.operation import file_access, start
+from balsad.balsadm.cli.operation import start
 from balsad.balsadm.cluster.cluster_client import ClusterClient, connect
 from balsad.balsadm.hosts.model.release import Release
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import file_access
 from balsad.balsadm.operations.upgrade.check import UpgradeCheck
 from balsad.balsadm.operations.upgrade.goal import UpgradeGoal
 from balsad.balsadm.operations.upgrade.plan import Action, UpgradePlan

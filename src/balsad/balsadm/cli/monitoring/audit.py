@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from balsad.balsadm.base.problem import FAILED, USAGE, Problem, reason
+from balsad.balsadm.base.problem import FAILED, USAGE, Problem
 from balsad.balsadm.cli.names import limit_of, shown
 from balsad.balsadm.history import audit
 from balsad.balsadm.history.audit_rows import Keys, row_of
 from balsad.balsadm.hosts.detection import find_local
 from balsad.balsadm.invocation.context import Context
+from balsad.base.go.errors import reason
 from balsad.ctl.go_text import bytes_of
 
 _GUARD_ENTRIES_MAX: Final = 200

@@ -14,16 +14,19 @@ from balsad.balsadm.base.problem import FAILED, REFUSED, USAGE, Problem, os_erro
 from balsad.balsadm.cluster.cluster_client import read_quota_bytes
 from balsad.balsadm.cluster.connection import Connection, make_client
 from balsad.balsadm.cluster.members import without_foreign_endpoints
-from balsad.balsadm.doctor.health import recorded_members
 from balsad.balsadm.invocation.context import Context, SilentContext
 from balsad.balsadm.invocation.write_target import require_one_cluster
-from balsad.balsadm.ui import Site, Visitor
+from balsad.balsadm.survey.member_search.silent_cluster import recorded_members
 from balsad.balsadm.ui.data_source import ClusterDataSource, ClusterSamples
+from balsad.balsadm.ui.site import Site
+from balsad.balsadm.ui.visitor import Visitor
 from balsad.client import Client
 from balsad.ctl.console import Exit
 from balsad.errors import AuthFailedError, RequestError
 from balsad.server.config.urls import is_loopback
-from balsad.server.transport import Limits, RpcServer, ServerTls, why_unusable
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.rpc_server import RpcServer
+from balsad.server.transport.tls.server import ServerTls, why_unusable
 
 TABS: Final = ("overview", "keys", "changes", "charts", "backups", "findings")
 TABS_OF_USERS: Final = ("overview", "keys", "changes", "charts")

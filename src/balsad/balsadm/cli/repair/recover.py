@@ -12,7 +12,7 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.times import parse_duration
 from balsad.balsadm.cli.names import refuse_empty
-from balsad.balsadm.cli.operation import file_access, launcher, make_runner, start
+from balsad.balsadm.cli.operation import launcher, make_runner, start
 from balsad.balsadm.cluster.cluster_client import connect
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.detection import configured_host
@@ -20,6 +20,7 @@ from balsad.balsadm.hosts.inspection import find_host
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.invocation.context import Context
+from balsad.balsadm.invocation.launcher import file_access
 from balsad.balsadm.invocation.repairs.dispatch import carry_out
 from balsad.balsadm.operations.engine.abandon import locked_hosts
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner
@@ -31,7 +32,7 @@ from balsad.balsadm.survey.member_search.member_hosts import (
     list_members,
 )
 from balsad.balsadm.survey.table.actions import Abandon, RecoverMember, RecoverSpace, Resume
-from balsad.ctl.go_text import humanize_bytes
+from balsad.base.go.sizes import humanize_bytes
 
 
 def member(context: Context) -> None:

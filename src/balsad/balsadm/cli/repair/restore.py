@@ -43,7 +43,7 @@ from balsad.ctl.go_text import bytes_of
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.restore import snapshot_restore
 from balsad.server.offline.scan_disk import ScanDisk
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 _DESTINATIONS = ("to-dir", "to-file", "prefix", "print")
 _REQUIRED_FLAGS = {"delete-new": "prefix", "without-lease": "prefix", "name": "to-dir"}

@@ -11,17 +11,18 @@ from typing import Any, Final
 
 from balsad.balsadm.backup.members.access import require_backup_access
 from balsad.balsadm.base.files import replace_file
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm, of_cluster
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem, os_errors_as
 from balsad.balsadm.base.state_dir import new_dir, state_dir
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection, connection_of, make_client
 from balsad.balsadm.cluster.member_records import Membership, forget, listed_members, note, notes_path
-from balsad.balsadm.cluster.members import reach
+from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.cluster.session import KUBERNETES_FLAGS
 from balsad.balsadm.config import cluster_file
 from balsad.balsadm.config.cluster_file import KnownCluster
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.survey.inputs import Depth, visiting_hosts
 from balsad.balsadm.survey.member_search.silent_cluster import find_members

@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.doctor.causes import group_by_cause
 from balsad.balsadm.doctor.checks import (
     availability,
@@ -25,10 +26,8 @@ from balsad.balsadm.doctor.checks import (
     setup,
     urls,
 )
-from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING
-from balsad.balsadm.doctor.checks.declaration import Alerting as Alerting
-from balsad.balsadm.doctor.checks.declaration import Check as Check
-from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.doctor.checks.declaration import ERROR, INFO, WARNING, Alerting, Check
+from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.situations import situation_of
 from balsad.balsadm.survey.table.situation import RECOVER, Situation
 

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
-from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts
 
 
 def ca_expiry(facts: Facts) -> Iterator[Finding]:

@@ -7,7 +7,8 @@ from dataclasses import KW_ONLY, dataclass
 from enum import Flag, auto
 from typing import Final
 
-from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.base.finding import Finding
+from balsad.balsadm.survey.readings.cluster import Facts
 
 ERROR: Final = "error"
 WARNING: Final = "warning"

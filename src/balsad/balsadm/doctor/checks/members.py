@@ -18,6 +18,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, TypeVar
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     Advice,
     MembershipEdit,
@@ -26,7 +27,7 @@ from balsad.balsadm.base.next_command import (
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.member_health import host_fields
 from balsad.balsadm.hosts.model.release import intermediate_series, series_name
-from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 from balsad.balsadm.survey.table.situation import RECOVER
 
 T = TypeVar("T")

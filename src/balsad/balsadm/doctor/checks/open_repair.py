@@ -11,13 +11,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     Advice,
     MembershipEdit,
     NextCommand,
     first_command,
 )
-from balsad.balsadm.survey.readings.cluster import Facts, Finding
+from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.situations import situation_of
 
 _REPAIR_COMMANDS: Final = ("recover", "restore", "member")

@@ -9,9 +9,10 @@ from collections.abc import Callable, Iterator
 from itertools import pairwise
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.cluster.verdict import LAG_ENTRIES_MAX, Health
-from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts
 
 _RECOVER_SPACE: Final = balsadm("recover space")
 _DAY_S: Final = 86400.0

@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from datetime import UTC, date, datetime
 from typing import Final
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import CertificateChange
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, Finding, is_loopback
+from balsad.balsadm.survey.readings.cluster import CertificateFacts, Facts, is_loopback
 
 _DAY_S: Final = 86400
 _SOON_DAYS: Final = 30

@@ -19,13 +19,14 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
+from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.next_command import (
     MembershipEdit,
 )
 from balsad.balsadm.base.shell import quote
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.doctor.checks.members import most_common
-from balsad.balsadm.survey.readings.cluster import Facts, Finding, MemberFacts, address, is_loopback, urls_of
+from balsad.balsadm.survey.readings.cluster import Facts, MemberFacts, address, is_loopback, urls_of
 from balsad.balsadm.survey.table.actions import MoveToAddress
 from balsad.balsadm.survey.table.blockers import url_test_command
 

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 
 from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.local_address import is_local_address
-from balsad.balsadm.base.problem import reason
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.doctor.control_plane.causes import find_changed_address, find_expired_certificates
 from balsad.balsadm.doctor.control_plane.kubeadm_files import (
@@ -28,9 +28,10 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
 )
 from balsad.balsadm.doctor.control_plane.readiness import await_ready, why_not_ready
 from balsad.balsadm.hosts.model.config_file import describe_parse_error
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.balsadm.output.reporter import Reporter
+from balsad.base.go.errors import reason
 
 _ROOT: Final = Path("/etc/kubernetes")
 _API_SERVER: Final = "kube-apiserver"

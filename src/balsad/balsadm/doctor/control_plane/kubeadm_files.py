@@ -13,12 +13,12 @@ from urllib.parse import urlsplit
 import yaml
 from cryptography import x509
 
-from balsad.balsadm.base.problem import reason
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.hosts.model import unit
 from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
 from balsad.balsadm.operations.certs import pem
+from balsad.base.go.errors import reason
 
 LOCAL_KUBECONFIGS: Final = ("controller-manager.conf", "scheduler.conf")
 """These name the API server of their own host. The others may name a load balancer."""

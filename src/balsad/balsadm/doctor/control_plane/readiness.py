@@ -12,7 +12,7 @@ from http.client import HTTPException, HTTPSConnection
 from typing import Final
 
 from balsad.balsadm.base.finding import Finding
-from balsad.balsadm.base.problem import reason
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.base.timing import TIMING
 from balsad.balsadm.doctor.control_plane.kubeadm_commands import (
@@ -22,8 +22,8 @@ from balsad.balsadm.doctor.control_plane.kubeadm_files import (
     ApiServer,
     read_endpoints,
 )
-from balsad.balsadm.hosts.model.host import is_loopback
 from balsad.balsadm.output.reporter import Reporter
+from balsad.base.go.errors import reason
 
 _REQUEST_S: Final = 5.0
 _RESPONSE_BYTES_MAX: Final = 1 << 16

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 from typing import Final
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.loopback import is_loopback as is_loopback
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 
 POD_PREFIX: Final = "pod:"

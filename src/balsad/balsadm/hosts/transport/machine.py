@@ -16,12 +16,13 @@ from urllib.parse import urlsplit
 from balsad.balsadm.hosts.model.host import MemberHost, place_of
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 from balsad.balsadm.hosts.transport.connection import BLOCK_BYTES, Consumer, Interrupted, Request
-from balsad.balsadm.hosts.transport.interface import FilesInUse as FilesInUse
-from balsad.balsadm.hosts.transport.interface import HostFailed as HostFailed
-from balsad.balsadm.hosts.transport.interface import HostTimeout as HostTimeout
-from balsad.balsadm.hosts.transport.interface import HostUnreachable as HostUnreachable
-from balsad.balsadm.hosts.transport.interface import LocalTransport, Transport
-from balsad.balsadm.hosts.transport.interface import SshMissing as SshMissing
+from balsad.balsadm.hosts.transport.interface import (
+    HostFailed,
+    HostTimeout,
+    HostUnreachable,
+    LocalTransport,
+    Transport,
+)
 from balsad.balsadm.hosts.transport.pods.exec import PodTransport
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.hosts.transport.ssh import SshTransport, without_prompts

@@ -16,8 +16,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.hosts.model.host import is_loopback
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
 from balsad.balsadm.hosts.transport.attendance import ATTENDANCE
 

@@ -18,7 +18,7 @@ from balsad.balsadm.operations.rebuild.steps.operation import SALVAGED
 from balsad.balsadm.output.report import Detail, Indented, Item, Report, Table
 from balsad.balsadm.texts import Note
 from balsad.server.offline.wal_scan import scan_log
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 UNAPPLIED: Final = "unapplied.jsonl"
 _SHOWN: Final = 20

@@ -34,7 +34,8 @@ from balsad.balsadm.operations.rebuild.result.goal import RebuildGoal
 from balsad.balsadm.operations.rebuild.sources.old_leases import OldLeases
 from balsad.balsadm.operations.rebuild.steps.operation import NewCluster
 from balsad.balsadm.output.report import Report
-from balsad.balsadm.survey.cluster_survey import Depth, survey_members
+from balsad.balsadm.survey.cluster_survey import survey_members
+from balsad.balsadm.survey.inputs import Depth
 from balsad.balsadm.survey.table.actions import Rebuild, RecoverQuorum, RestoreCopy, SalvageData
 from balsad.balsadm.survey.table.case import Case
 from balsad.balsadm.survey.table.member_condition import Answers

@@ -18,15 +18,8 @@ from balsad.balsadm.invocation.context import Context
 from balsad.balsadm.invocation.launcher import Launcher
 from balsad.balsadm.invocation.space_advice import advise_on_compaction, advising_if_stopped, report_contents
 from balsad.balsadm.operations.space.disk import check_disks, compacted_bytes
-from balsad.balsadm.operations.space.operation import (
-    BACKUP,
-    FreeSpace,
-    SpaceGoal,
-    SpacePlan,
-    plan_space,
-    save_history,
-    voters_to_defragment,
-)
+from balsad.balsadm.operations.space.operation import BACKUP, FreeSpace, save_history
+from balsad.balsadm.operations.space.plan import SpaceGoal, SpacePlan, plan_space, voters_to_defragment
 from balsad.balsadm.output.report import Report
 from balsad.balsadm.survey.table.actions import RecoverSpace
 from balsad.balsadm.texts import Note

@@ -20,7 +20,8 @@ from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.connection import Connection
 from balsad.balsadm.hosts import pki
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, Machine, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 
 

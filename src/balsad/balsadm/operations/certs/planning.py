@@ -24,7 +24,8 @@ from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
 from balsad.balsadm.hosts.process_watch import ProcessWatch
-from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import (
     bundle_defects,

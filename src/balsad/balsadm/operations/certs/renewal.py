@@ -26,7 +26,8 @@ from balsad.balsadm.cluster.probing import read_linearizably
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.files import write_file
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, Machine, on_all
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import Machine, on_all
 from balsad.balsadm.operations.certs import pem
 from balsad.balsadm.operations.certs.defects import missing_names
 from balsad.balsadm.operations.certs.handshake import connect

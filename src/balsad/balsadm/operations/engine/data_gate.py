@@ -32,15 +32,16 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.retirement import REMOVED, Retirement
-from balsad.balsadm.hosts.transport.interface import reusing_shells
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed, reusing_shells
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine.displaced_keys import compare_displaced, read_cluster_keys
 from balsad.balsadm.operations.engine.loss_report import describe_lost_writes, ways_back
 from balsad.balsadm.output.report import Item, NextStep
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.copies.reading import name_of_path
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.kept_evidence import examine_cluster
 from balsad.balsadm.survey.write_loss.lost_keys import ComparedKept

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.comparison import Comparison, KeySet, compare
 from balsad.balsadm.history.key_sets import read_live_keys
@@ -13,14 +13,15 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.same_keys import compare_hashes
 from balsad.balsadm.output.reporter import Reporter
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_applied_keys, read_member_keys
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_data import Kept, write_mark
 from balsad.balsadm.survey.write_loss.lost_keys import describe_loss, groups_to_compare, predicts_lost_keys
 from balsad.balsadm.survey.write_loss.lost_writes import KeyLoss
 from balsad.balsadm.texts import Note
+from balsad.base.go.errors import reason
 from balsad.errors import CompactedError, RequestError
 
 

@@ -12,7 +12,8 @@ from typing import TypeVar
 
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter
 
 T = TypeVar("T")
@@ -54,11 +55,6 @@ class FileAccess:
 
     def step(self, hosts: Sequence[MemberHost]) -> str:
         return self.output.text("step.mount-running", members=", ".join(host.name for host in hosts))
-
-    # Aliases, for compatibility.
-    require = open_confirmed
-    offer = open_unless_dry_run
-    retrying = retry_with_files
 
 
 def with_files_in_use(hosts: Sequence[MemberHost]) -> list[MemberHost]:

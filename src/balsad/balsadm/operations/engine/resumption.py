@@ -15,7 +15,8 @@ from balsad.balsadm.base.problem import REFUSED, Problem, UserWanted
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, visiting
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import visiting
 from balsad.balsadm.operations.engine import abandon
 from balsad.balsadm.operations.engine.host_checks import check_disks
 from balsad.balsadm.operations.engine.host_lock import HostLock, Owner, is_overtaken

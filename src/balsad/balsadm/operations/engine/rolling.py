@@ -35,7 +35,8 @@ from balsad.balsadm.hosts.files import require_content
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.rejoining import require_intact_files
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.operations.engine import observation
 from balsad.balsadm.operations.engine.gate import Disruption, check_ready
 from balsad.balsadm.operations.engine.intent import MemberChange

@@ -47,7 +47,8 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.staging import LocalCopyDamaged
 from balsad.balsadm.hosts.survey_cache import HostSurveys, surveying_once
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.operations.engine import abandon, gate, lock, resumption, verification
 from balsad.balsadm.operations.engine.abandon import LOCKED
 from balsad.balsadm.operations.engine.cluster_record import record_cluster, record_progress

@@ -24,7 +24,7 @@ from balsad.balsadm.base.finding import Finding
 from balsad.balsadm.base.journal import END, Journal
 from balsad.balsadm.base.next_command import Advice, NextCommand, balsadm
 from balsad.balsadm.base.plain import of_plain, to_plain
-from balsad.balsadm.base.problem import REFUSED, Problem, reason
+from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.stored_command import decode_command
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
@@ -38,6 +38,7 @@ from balsad.balsadm.operations.engine.intent import Baseline, Intent
 from balsad.balsadm.operations.engine.lock import GuardedClaim
 from balsad.balsadm.output.report import Item, NextStep
 from balsad.balsadm.output.reporter import Reporter
+from balsad.base.go.errors import reason
 
 P = TypeVar("P")
 JournalFacts = Mapping[str, Any]

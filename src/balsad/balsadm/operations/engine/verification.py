@@ -21,7 +21,6 @@ from balsad.balsadm.base.next_command import (
     restart_with,
 )
 from balsad.balsadm.base.problem import FAILED, REFUSED, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, log_in
@@ -37,6 +36,7 @@ from balsad.balsadm.operations.engine.goal import FinalState
 from balsad.balsadm.operations.engine.intent import Baseline, Intent, known_member
 from balsad.balsadm.operations.engine.observation import await_dependents
 from balsad.balsadm.output.reporter import Reporter
+from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import RequestError
 
 _FULL_SHARE: Final = 0.95

@@ -28,7 +28,7 @@ from typing import Final
 
 from balsad.balsadm.base.disk_space import require_space
 from balsad.balsadm.base.files import create_private
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.verifier import trim
 from balsad.balsadm.hosts import staging
 from balsad.balsadm.hosts.data_origin import RECORD_NAME, SettledRecord
@@ -40,8 +40,9 @@ from balsad.balsadm.operations.member_data.db_metadata import lock_leases
 from balsad.balsadm.output.progress import counted_file, stage
 from balsad.balsadm.survey.member_files.remote_db import applied_index
 from balsad.balsadm.survey.readings.copies import REVISIONS_AHEAD
-from balsad.server.env import Disk
-from balsad.server.membership import Version
+from balsad.base.go.errors import reason
+from balsad.server.env.protocols import Disk
+from balsad.server.membership.versions import Version
 from balsad.server.offline.db_file import last_revision, open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.new_member import found_cluster, rewrite_db, verify_member, write_log
@@ -49,7 +50,10 @@ from balsad.server.offline.restore import RestoreOptions
 from balsad.server.offline.scan_disk import SECTOR_BYTES, ScanDisk, ScratchDisk
 from balsad.server.offline.seed import seed_empty
 from balsad.server.offline.unpublished_dir import UnpublishedDir
-from balsad.server.storage import Backend, DataDir, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 
 _HASH_BYTES: Final = 32
 NEW_DB: Final = "new.db"

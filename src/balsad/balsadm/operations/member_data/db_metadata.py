@@ -10,19 +10,14 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
-from balsad.balsadm.survey.member_files.positions import stored_members
+from balsad.balsadm.survey.member_files.member_list import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_file import open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets, open_buckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
-
-
-def membership_in(path: str) -> Membership:
-    """Read the members of a db file or a snapshot, without zombies. Raises Problem."""
-    return members_and_zombies(path)[0]
+from balsad.server.storage.bolt.tree import View
 
 
 def members_and_zombies(path: str) -> tuple[Membership, list[KnownMember]]:

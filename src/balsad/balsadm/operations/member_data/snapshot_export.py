@@ -24,7 +24,9 @@ from balsad.server.offline.db_file import check_pages, open_view, store_revision
 from balsad.server.offline.errors import OpsError
 from balsad.server.offline.new_member import raise_revision
 from balsad.server.offline.scan_disk import CopyOnWriteDisk
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 
 _CHUNK_BYTES: Final = 1 << 20
 

@@ -27,7 +27,7 @@ from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Installer, Task
 from balsad.balsadm.hosts.model.release import numbers
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile
 from balsad.balsadm.operations.engine import peer_ports

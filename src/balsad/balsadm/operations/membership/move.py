@@ -27,7 +27,8 @@ from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.installers import Task
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory

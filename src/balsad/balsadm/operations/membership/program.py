@@ -20,7 +20,8 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.hosts import programs
 from balsad.balsadm.hosts.directories import free_bytes, mount_options
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, Machine, machine_of
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.balsadm.operations.engine.work_files import require_whole_archive
 
 ARCHIVE: Final = "program.tar"

@@ -28,7 +28,8 @@ from balsad.balsadm.hosts.installed_program import check_installed_program
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.rejoining import UNFORCED, forces_new_cluster
-from balsad.balsadm.hosts.transport.machine import HostFailed, HostUnreachable, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed, HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.operations.certs.defects import require_startable
 from balsad.balsadm.operations.certs.inventory import take_inventory
 from balsad.balsadm.operations.certs.keys import KeyFile

@@ -21,7 +21,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installers import Installer, Task
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.operations.engine import gate
 from balsad.balsadm.operations.engine.data_gate import Displacement
 from balsad.balsadm.operations.engine.gate import Disruption
@@ -35,7 +35,8 @@ from balsad.balsadm.operations.membership.change import (
     working_endpoints,
 )
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, take_survey
+from balsad.balsadm.survey.cluster_survey import take_survey
+from balsad.balsadm.survey.inputs import Depth, PlainSources
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member, refuse_host_of_another, select_member
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note

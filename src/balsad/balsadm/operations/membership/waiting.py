@@ -15,8 +15,9 @@ from balsad.balsadm.operations.engine.rebuild_progress import stop_waiting
 from balsad.balsadm.operations.engine.runner import run_action
 from balsad.balsadm.operations.engine.steps import Action
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.cluster_survey import Depth, PlainSources, survey_members
+from balsad.balsadm.survey.cluster_survey import survey_members
 from balsad.balsadm.survey.copies.leads import initial_members
+from balsad.balsadm.survey.inputs import Depth, PlainSources
 from balsad.balsadm.survey.member_search.waiting_members import read_server
 
 

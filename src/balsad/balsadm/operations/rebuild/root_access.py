@@ -13,18 +13,19 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Final
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster import routes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.connection import login_of, page_tls
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 _HEALTH_BYTES_MAX: Final = 4096
 

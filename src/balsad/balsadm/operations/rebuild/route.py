@@ -35,7 +35,7 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 _RESTORE_FACTOR: Final = 128
 """A file is sent to all hosts at the same time, so adding members saves time only at a much larger size."""

@@ -27,11 +27,13 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import state_dir
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.cluster.cluster_client import ClusterClient
-from balsad.balsadm.cluster.members import reach, run_concurrently, single_endpoint
+from balsad.balsadm.cluster.members import run_concurrently, single_endpoint
+from balsad.balsadm.cluster.probing import reach
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.retirement import HostRecords, read_records
-from balsad.balsadm.hosts.transport.machine import FilesInUse, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.client.client import Client

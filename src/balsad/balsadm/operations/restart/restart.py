@@ -8,7 +8,6 @@ from functools import partial
 
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health
 from balsad.balsadm.cluster.session import ClusterSession
@@ -28,6 +27,7 @@ from balsad.balsadm.operations.engine.verification import quota_command
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import has_data, inspect_members
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 from balsad.server.config.flag_table import FLAGS
 
 _QUOTA = "quota-backend-bytes"

@@ -10,7 +10,6 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from balsad.balsadm.base.problem import REFUSED, Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.history.contents import Share
@@ -22,6 +21,7 @@ from balsad.balsadm.operations.engine.intent import known_member
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 from balsad.server.offline.db_store import open_buckets
 from balsad.server.storage import schema
 

@@ -21,26 +21,23 @@ from typing import Final
 
 from balsad.balsadm.backup.members.member_snapshot import save_snapshot
 from balsad.balsadm.base.problem import Problem
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import LONG_S, ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.defragmentation import available_bytes, remove_abandoned_copies
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostUnreachable
 from balsad.balsadm.operations.engine.gate import Disruption, is_in_quorum
 from balsad.balsadm.operations.engine.intent import Intent
 from balsad.balsadm.operations.engine.rolling import transfer_leadership
 from balsad.balsadm.operations.engine.steps import JournalFacts, Operation, Outcome, Step, StepState
 from balsad.balsadm.operations.space.disk import require_room
-from balsad.balsadm.operations.space.plan import SpaceGoal as SpaceGoal
-from balsad.balsadm.operations.space.plan import SpacePlan as SpacePlan
-from balsad.balsadm.operations.space.plan import plan_space as plan_space
-from balsad.balsadm.operations.space.plan import voters_to_defragment as voters_to_defragment
+from balsad.balsadm.operations.space.plan import SpaceGoal, SpacePlan, voters_to_defragment
 from balsad.balsadm.output.report import NextStep
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.table.actions import RecoverMember
 from balsad.balsadm.texts import Note
+from balsad.base.go.sizes import humanize_bytes
 from balsad.errors import CompactedError, RequestError
 
 BACKUP: Final = "before.db"

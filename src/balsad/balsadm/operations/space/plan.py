@@ -12,13 +12,13 @@ from typing import Final
 
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.base.shell import quote
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.members import MemberStatus, cluster_health, foreign_member_error, free_db_bytes
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.engine.gate import is_in_quorum
 from balsad.balsadm.operations.engine.goal import FinalState, Goal
 from balsad.balsadm.operations.space.disk import NOT_COMPACTED
+from balsad.base.go.sizes import humanize_bytes
 from balsad.base.load import PROBE_KEY
 from balsad.errors import CompactedError
 

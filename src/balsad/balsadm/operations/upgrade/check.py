@@ -16,7 +16,7 @@ from balsad.balsadm.base.next_command import (
     chain,
     restart_with,
 )
-from balsad.balsadm.base.problem import Problem, reason
+from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.cluster.member_records import membership_of
@@ -26,7 +26,7 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.installers import Task, own_command
 from balsad.balsadm.hosts.model.release import Release, intermediate_series, numbers, series_name, series_of
 from balsad.balsadm.hosts.model.settings import MemberSettings, variable_name
-from balsad.balsadm.hosts.transport.machine import FilesInUse
+from balsad.balsadm.hosts.transport.interface import FilesInUse
 from balsad.balsadm.operations.engine.file_access import FileAccess
 from balsad.balsadm.operations.engine.gate import check_ready
 from balsad.balsadm.operations.membership import program
@@ -35,6 +35,7 @@ from balsad.balsadm.operations.upgrade.stored_data import read_stored_state, rea
 from balsad.balsadm.operations.upgrade.survey import SurveyedMember, lowest_series
 from balsad.balsadm.operations.upgrade.translation import Unsupported, changes_for, find_obstacles, find_unsupported
 from balsad.balsadm.output.reporter import Reporter
+from balsad.base.go.errors import reason
 from balsad.errors import RequestError
 from balsad.server.config.versions import level_for
 

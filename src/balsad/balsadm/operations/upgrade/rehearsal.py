@@ -31,7 +31,8 @@ from balsad.client.loops import SmallLoop
 from balsad.errors import RequestError
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 _OF_HOST: Final = re.compile(
     r"name|.*-(dir|urls|file|path|security)|initial-cluster.*|force-new-cluster|.*(auto-tls|cert-auth)"

@@ -12,7 +12,7 @@ from balsad.balsadm.base.next_command import Advice, balsadm
 from balsad.balsadm.base.problem import FAILED, Problem
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.model.release import series_name, series_of
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.operations.engine.intent import Intent, MemberChange
 from balsad.balsadm.operations.engine.rolling import BACKUP, RollingOperation
 from balsad.balsadm.operations.engine.steps import Outcome, Step

@@ -37,8 +37,8 @@ from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_file_keys
 from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy
 from balsad.client.client import Client

@@ -29,8 +29,8 @@ from balsad.balsadm.survey.copies.screen import Screening
 from balsad.balsadm.survey.copies.screener import Screener
 from balsad.balsadm.survey.copies.search import CopySearch
 from balsad.balsadm.survey.judgement import is_earlier_state, judge
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import is_prefix
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import look_up_on_host
 from balsad.balsadm.survey.member_files.stored_keys import remembering_keys
 from balsad.balsadm.survey.readings.copies import CopyKind, DataCopy, Relation

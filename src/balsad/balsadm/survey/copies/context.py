@@ -16,7 +16,8 @@ from balsad.balsadm.history.v2_keys import V2State
 from balsad.balsadm.hosts.data_origin import DataOrigin, read_origin
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import HostSkipped
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.host_visits.examiner import Visit

@@ -25,8 +25,9 @@ from balsad.balsadm.survey.copies.given_up import marks_on_hosts, read_choices
 from balsad.balsadm.survey.copies.reading import ReadCopy
 from balsad.balsadm.survey.copies.running_servers import ask_position, cluster_of, read_server_keys
 from balsad.balsadm.survey.copies.search import CopySearch
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import (
     Sample,
     look_up_or_fail,

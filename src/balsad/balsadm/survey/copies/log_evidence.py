@@ -22,8 +22,8 @@ from dataclasses import replace
 
 from balsad.balsadm.cluster.verdict import quorum_of
 from balsad.balsadm.survey.copies.screen import Screening
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, compare_logs
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.copies import CopyKind
 
 

@@ -27,8 +27,9 @@ from balsad.balsadm.hosts.stored_copies import StoredFile, fetched
 from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.usage import snapshot_has_v2_keys
 from balsad.balsadm.survey.copies.leads import peer_addresses
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import read_rebuilt
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_stored
+from balsad.balsadm.survey.member_files.positions import read_stored
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, read_sample
 from balsad.balsadm.survey.member_files.stored_keys import (

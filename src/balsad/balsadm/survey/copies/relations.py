@@ -20,7 +20,7 @@ from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.hosts.data_origin import DataOrigin
 from balsad.balsadm.survey.copies.screen import Screening, contradicts, predates
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy, Relation
 from balsad.balsadm.survey.readings.host import EMPTY_REVISION
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_declined, is_old, is_outdated

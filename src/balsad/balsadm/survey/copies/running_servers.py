@@ -11,7 +11,7 @@ from balsad.balsadm.history.comparison import KeySet
 from balsad.balsadm.history.key_sets import read_live_keys
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.copies.search import CopySearch
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.stored_keys import read_served_keys
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.errors import PermissionDeniedError, UserEmptyError

@@ -18,12 +18,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from balsad.balsadm.cluster.verdict import Health
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     Sampled,
     revisions_fit_indexes,
 )
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.copies import CopyKind, CurrentData, DataCopy
 from balsad.balsadm.survey.table.copy_order import has_old_data, is_leftover

@@ -22,12 +22,13 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.evidence import NotInstalled, UnitMasked
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.retirement import read_records
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.survey.copies import reading
 from balsad.balsadm.survey.copies.context import SearchContext, has_readable_files
 from balsad.balsadm.survey.copies.leads import initial_members, peer_addresses
 from balsad.balsadm.survey.copies.reading import ReadCopy
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.rivals import with_rivals
 from balsad.balsadm.survey.readings.cluster import Facts
 from balsad.balsadm.survey.readings.copies import CopyKind

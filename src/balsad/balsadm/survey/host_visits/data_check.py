@@ -25,12 +25,13 @@ from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.supervisors.statefulset.bitnami import wrong_id_file
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
 from balsad.balsadm.output.reporter import Reporter
 from balsad.balsadm.survey.host_visits import obstacles
 from balsad.balsadm.survey.host_visits.failed_visits import unknown_because
 from balsad.balsadm.survey.inputs import Depth
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.readings.cluster import (
     MemberFacts,
 )

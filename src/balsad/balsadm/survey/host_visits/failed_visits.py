@@ -14,15 +14,16 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.unknown import Unknown
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import NotInstalled, PermissionMissing
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.typed_logins import ssh_command
-from balsad.balsadm.hosts.transport.interface import Refusal
+from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal, SshMissing
 from balsad.balsadm.hosts.transport.logins import sudo_error, sudo_refusal
-from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, SshMissing
+from balsad.balsadm.hosts.transport.machine import HostSkipped
 from balsad.balsadm.survey.readings.host import (
     HostAccess,
     HostEvidence,

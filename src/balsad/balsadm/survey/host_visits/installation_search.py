@@ -12,15 +12,16 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import OnlyOtherMembers, Problem
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.cluster.verdict import Health
 from balsad.balsadm.hosts.evidence import NotInstalled
 from balsad.balsadm.hosts.inspection import inspect_installation
 from balsad.balsadm.hosts.local_clusters import find_installed
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.ssh import ssh_to
 from balsad.balsadm.survey.host_visits import listeners
 from balsad.balsadm.survey.readings.cluster import (

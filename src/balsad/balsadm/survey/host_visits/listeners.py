@@ -15,11 +15,12 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from balsad.balsadm.base.addresses import SshAddress
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm, chain
 from balsad.balsadm.base.shell import command_line
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.local_clusters import DEFAULT_LISTEN_URLS, find_installed, listen_addresses, port_conflicts
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.network import assigned_addresses, resolve_name

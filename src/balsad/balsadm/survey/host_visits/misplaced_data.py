@@ -15,7 +15,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.model.servers import EtcdServer
 from balsad.balsadm.hosts.model.settings import PARSE_ERRORS
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.host_visits.data_check import DataCheck
 from balsad.balsadm.survey.host_visits.obstacles import nearby_data_dirs

@@ -15,7 +15,6 @@ from typing import Final
 from balsad.balsadm.base.next_command import Advice, chain
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.shell import command_line
-from balsad.balsadm.base.sizes import humanize_bytes
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.directories import free_bytes, has_foreign_files, nonempty_directories, usual_data_dirs
 from balsad.balsadm.hosts.evidence import member_id_in_wal
@@ -30,16 +29,18 @@ from balsad.balsadm.hosts.placement import denied_file
 from balsad.balsadm.hosts.programs import program_error, unknown_flags
 from balsad.balsadm.hosts.rejoining import require_rejoins
 from balsad.balsadm.hosts.supervisors.statefulset.ownership import chown_command
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.output.terminal import printable
 from balsad.balsadm.survey.logs.named_settings import describe_places
-from balsad.balsadm.survey.member_files.positions import stored_members
+from balsad.balsadm.survey.member_files.member_list import stored_members
 from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.balsadm.survey.readings.cluster import MemberFacts
 from balsad.balsadm.survey.readings.host import Obstacle
 from balsad.balsadm.texts import Texts
 from balsad.balsadm.texts.commands import commands_of
 from balsad.balsadm.texts.message import statement_of
+from balsad.base.go.sizes import humanize_bytes
 
 # The free space below which a disk counts as full.
 START_BYTES: Final = 1 << 20

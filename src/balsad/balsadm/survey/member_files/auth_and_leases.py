@@ -13,8 +13,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from balsad.server.offline.db_store import FileBuckets
-from balsad.server.storage import StorageError, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.errors import StorageError
 
 ROWS_MAX: Final = 500
 LOCK_ID: Final = 0x62616C73 << 32

@@ -82,8 +82,6 @@ class DataPosition:
     in_use_on: str = ""
     """The address of the running pod that uses its files; empty if they were read. Only a pod's can be in use."""
 
-    closed_at = property(lambda self: self.in_use_on)  # an alias, for compatibility
-
     @property
     def has_files(self) -> bool:
         """Whether it has any that may hold data, readable or not."""

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from balsad.balsadm.cluster.verdict import quorum_of
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 
 
 class Match(StrEnum):

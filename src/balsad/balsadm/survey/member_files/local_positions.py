@@ -16,13 +16,14 @@ from balsad.balsadm.survey.member_files.log_summary import LogSummary, summarize
 from balsad.balsadm.survey.member_files.member_list import StoredMembers, hex_ids, stored_members, with_raft_voters
 from balsad.balsadm.survey.member_files.published_names import with_published
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_file import compacted_revision, open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import ConfChangeType, ConfState, EntryType
-from balsad.server.storage import DataDir, StorageError
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 
 
 def read_copy(name: str, data_dir: str) -> DataPosition:

@@ -21,15 +21,15 @@ from balsad.balsadm.history.log_entries import operation_of, store_request, writ
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_IDS
 from balsad.balsadm.survey.member_files.member_list import hex_ids, promoted
 from balsad.base.wire import WireError
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.raft.codec import decode_conf_change
 from balsad.server.raft.messages import ConfChange, ConfChangeType, Entry, EntryType
-from balsad.server.storage import StorageError, WalSnapshot
-from balsad.server.storage.wal import decode_metadata, read_log, valid_snapshot_entries
-from balsad.server.storage.wal.replay import Decoder, Replay
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.record import WalSnapshot, decode_metadata
+from balsad.server.storage.wal.replay import Decoder, Replay, read_log, valid_snapshot_entries
 from balsad.server.storage.wal.replay import replay as replay_log
 from balsad.server.storage.wal.segments import segments_from
-from balsad.server.v2store import Request, is_of_clients, request_in
+from balsad.server.v2store.requests import Request, is_of_clients, request_in
 
 _KEY_WRITES: Final = ("put", "delete_range", "txn", "lease_revoke")
 _AUTH_READS: Final = ("_get", "_list", "_status")

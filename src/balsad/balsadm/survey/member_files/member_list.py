@@ -18,8 +18,9 @@ from balsad.server.offline.db_file import open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.raft.messages import ConfState
-from balsad.server.storage import DataDir, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
 
 _V2_BACKUP_URL: Final = "http://use-flag--force-new-cluster:2080"
 """`etcdctl backup` replaces all members by a placeholder with this peer URL."""

@@ -31,30 +31,18 @@ from balsad.balsadm.hosts.files import denied_data_path, is_log_readable
 from balsad.balsadm.hosts.last_segment import fetch_segments_since
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetch_log
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, machine_of, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all
 from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.local_positions import (
     DbState,
-    read_copy,
     read_db_state,
     read_local_log,
-    read_log_end,
 )
-from balsad.balsadm.survey.member_files.member_list import read_stored_members, stored_members
 from balsad.balsadm.survey.member_files.published_names import read_published, with_published
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb, read_db
 from balsad.errors import RequestError
 from balsad.server.env.real import real_env
-
-__all__ = [
-    "DataPosition",
-    "read_copy",
-    "read_log_end",
-    "read_positions",
-    "read_stored",
-    "read_stored_members",
-    "stored_members",
-]
 
 _OVERLAP_ENTRIES: Final = 1000
 _position_cache: Final[dict[tuple[str, str, str, bool], DataPosition]] = {}

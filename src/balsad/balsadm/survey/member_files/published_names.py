@@ -13,11 +13,15 @@ from dataclasses import replace
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.hosts.directories import fetch_by_suffix
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, machine_of
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.server.env.real import real_env
-from balsad.server.membership import Attributes, attributes_path, decode_attributes
-from balsad.server.storage import Snapshotter, StorageError
-from balsad.server.v2store import Store, recover
+from balsad.server.membership.member import Attributes, decode_attributes
+from balsad.server.membership.member_stores import attributes_path
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import Snapshotter
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.store import Store
 
 
 def with_published(members: Iterable[KnownMember], values: Mapping[str, str]) -> tuple[KnownMember, ...]:

@@ -13,10 +13,11 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.transport.machine import Machine, machine_of
 from balsad.server.offline.db_file import store_revision
 from balsad.server.offline.db_store import FileBuckets
-from balsad.server.storage import StorageError, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
 from balsad.server.storage.bolt.meta import Meta, decode_meta
 from balsad.server.storage.bolt.page import DEFAULT_PAGE_SIZE
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.errors import StorageError
 
 T = TypeVar("T")
 _BLOCK_BYTES: Final = 1024

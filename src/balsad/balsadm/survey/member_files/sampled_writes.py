@@ -28,15 +28,17 @@ from google.protobuf.message import DecodeError
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.history.key_sets import is_only_raised
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.survey.member_files.histories import Match, Sampled, combine
 from balsad.balsadm.survey.member_files.remote_db import read_db
 from balsad.server.offline.db_file import compacted_revision, last_revision, open_view, store_revision
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import DataDir, StorageError, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
+from balsad.server.storage.errors import StorageError
 
 T = TypeVar("T")
 _ROWS: Final = 8

@@ -27,7 +27,7 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.stored_copies import fetched
 from balsad.balsadm.survey.member_files.data_position import DataPosition
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 T = TypeVar("T")
 _remembered: Final[ContextVar[dict[Hashable, Any]]] = ContextVar("keys")

@@ -19,7 +19,8 @@ from pathlib import Path
 from typing import Final
 
 from balsad.balsadm.base.addresses import address_of
-from balsad.balsadm.hosts.model.host import hostname_of, is_loopback
+from balsad.balsadm.base.loopback import is_loopback
+from balsad.balsadm.hosts.model.host import hostname_of
 
 _LISTEN_S: Final = 0.5
 _CALLERS_MAX: Final = 16

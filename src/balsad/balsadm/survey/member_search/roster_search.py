@@ -18,6 +18,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.base.state_dir import scratch_dir
 from balsad.balsadm.cluster import routes
@@ -29,11 +30,13 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.evidence import PermissionMissing
 from balsad.balsadm.hosts.inspection import find_any_data, inspect_installation
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostUnreachable
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.transport.ssh import ssh_to
-from balsad.balsadm.survey.member_files.positions import read_positions, stored_members
+from balsad.balsadm.survey.member_files.member_list import stored_members
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.configured import configured_members
 from balsad.balsadm.survey.member_search.roster_evidence import (
     FoundData,

@@ -28,7 +28,8 @@ from balsad.balsadm.hosts.model.installers import Installer
 from balsad.balsadm.hosts.rebuild_record import RebuildRecord, agreed_record, is_same_server
 from balsad.balsadm.hosts.repair_lock import LockState
 from balsad.balsadm.hosts.retirement import HostRecords, read_records
-from balsad.balsadm.hosts.transport.machine import HostSkipped, HostUnreachable, on_all
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import HostSkipped, on_all
 from balsad.balsadm.survey.inputs import Depth, Sources
 from balsad.balsadm.survey.member_search.member_hosts import inspect_member
 from balsad.balsadm.survey.member_search.missing_members import LOWERED_STATES

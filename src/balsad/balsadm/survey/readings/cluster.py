@@ -36,8 +36,6 @@ if TYPE_CHECKING:
     from balsad.balsadm.performance.samples import ClusterSample
     from balsad.balsadm.survey.logs.member_log import MemberDiagnosis
 
-__all__ = ["Finding"]
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MemberFacts:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.history.comparison import Comparison
     from balsad.balsadm.hosts.data_origin import DataOrigin
-    from balsad.balsadm.survey.member_files.positions import DataPosition
+    from balsad.balsadm.survey.member_files.data_position import DataPosition
 
 REVISIONS_AHEAD: Final = 1_000_000_000
 """By how much a rebuild or a restore raises the revision."""

@@ -16,7 +16,7 @@ from balsad.balsadm.base.next_command import Advice
 if TYPE_CHECKING:
     from balsad.balsadm.base.unknown import Unknown
     from balsad.balsadm.hosts.wrong_keys import WrongKeys
-    from balsad.balsadm.survey.member_files.positions import DataPosition
+    from balsad.balsadm.survey.member_files.data_position import DataPosition
 
 EMPTY_REVISION: Final = 1
 """The revision of a store to which no key was ever written."""

@@ -13,12 +13,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import (
     Match,
     compare_logs,
     have_one_history,
 )
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, covers_newest, lost_entries, lost_revisions, whole_history
 from balsad.balsadm.survey.write_loss.lost_writes import Loss, LossKind
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass, replace
 from balsad.balsadm.history.comparison import Comparison
 from balsad.balsadm.history.lost_objects import find_lost_objects
 from balsad.balsadm.survey.judgement import Judgement, judge, own_keys
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, have_one_history
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept, whole_history, write_mark
 from balsad.balsadm.survey.write_loss.lost_writes import KeyList, KeyLoss, Loss, LossKind
 

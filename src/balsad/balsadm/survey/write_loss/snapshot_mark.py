@@ -8,12 +8,13 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from balsad.balsadm.survey.member_files.auth_and_leases import MANY, StateMark, read_state
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import (
     Match,
 )
-from balsad.balsadm.survey.member_files.positions import DataPosition, stored_members
+from balsad.balsadm.survey.member_files.member_list import stored_members
 from balsad.server.offline.db_file import store_revision
-from balsad.server.storage.bolt import View
+from balsad.server.storage.bolt.tree import View
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

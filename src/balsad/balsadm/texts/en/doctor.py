@@ -138,7 +138,6 @@ TEXTS: Final[dict[str, str]] = {
     "help.du": "Show which key prefixes use the most space and grow fastest",
     "example.du": "balsadm du /registry/ --depth 1",
     "flag.du.at": "Measure a backup, a snapshot file or an earlier point instead of the live cluster",
-    "flag.du.backup": "Like --at, for a backup or a file",
     "flag.du.depth": "Number of path segments below PREFIX to group keys by",
     "problem.du-negative": "--{flag} must be 0 or more, not {value}.",
     "column.recently-written": "recently written",

@@ -138,7 +138,6 @@ TEXTS: Final[dict[str, str]] = {
     "help.du": "显示哪些键前缀占用空间最多、增长最快",
     "example.du": "balsadm du /registry/ --depth 1",
     "flag.du.at": "统计备份、快照文件或较早的时间点，而不是运行中的集群",
-    "flag.du.backup": "同 --at，仅限备份或文件",
     "flag.du.depth": "按 PREFIX 之下的几级路径对键分组",
     "problem.du-negative": "--{flag} 不能为负数：{value}。",
     "column.recently-written": "近期写入",

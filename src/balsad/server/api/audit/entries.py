@@ -27,12 +27,12 @@ from balsad.server.api.loopback import GATEWAY, client_of
 from balsad.server.core.kv.read import read_txn
 from balsad.server.core.kv.requests import DELETE, GET, KEEP, NOTHING, PUT, RANGE, TXN, Operation, Txn, txn_of
 from balsad.server.core.kv.responses import HeaderBytes
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.grpc_metrics import CODES
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 KEYS_MAX: Final = 1000
 """Number of keys that the entry of a revoked lease lists."""

@@ -18,19 +18,21 @@ from balsad.errors import RequestError
 from balsad.server.api.audit import entries
 from balsad.server.api.audit.rejections import RateLimit, truncate
 from balsad.server.api.audit.v2 import audited
-from balsad.server.config import Rotation, StartError
-from balsad.server.membership import format_id
+from balsad.server.config.log_settings import Rotation
+from balsad.server.config.server_config import StartError
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.audit_file import AuditFile
 from balsad.server.observe.cells import Counter
 from balsad.server.observe.times import Stamps
 
 if TYPE_CHECKING:
-    from balsad.server.api.web import Handler
-    from balsad.server.config import ServerConfig
+    from balsad.server.api.web.responses import Handler
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.log.propose import Result
     from balsad.server.core.member import Member
-    from balsad.server.env import Clock
-    from balsad.server.transport import Call, RpcServer
+    from balsad.server.env.protocols import Clock
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.rpc_server import RpcServer
 
 _WRITES: Final = {
     "KV": "Put DeleteRange Txn Compact",

@@ -11,8 +11,8 @@ from balsad.server.api.web.access import HeaderResponder
 from balsad.server.core.v2.auth import basic_auth
 
 if TYPE_CHECKING:
-    from balsad.server.api.web import Handler
-    from balsad.server.transport import HttpRequest, HttpResponder
+    from balsad.server.api.web.responses import Handler
+    from balsad.server.transport.http import HttpRequest, HttpResponder
 
 Record = Callable[[bytes, Fields, bool], None]
 """Gets the client, the fields of an entry, and whether the client passed authentication."""

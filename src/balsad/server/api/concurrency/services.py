@@ -26,7 +26,9 @@ from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.core.access import GATEWAY_MARK
 from balsad.server.proto import kv_pb2, v3election_pb2, v3lock_pb2
 from balsad.server.proto import rpc_pb2 as rpc
-from balsad.server.transport import Call, RpcServer, StreamHandler
+from balsad.server.transport.call import Call
+from balsad.server.transport.protocols import StreamHandler
+from balsad.server.transport.rpc_server import RpcServer
 
 RequestT = TypeVar("RequestT", bound=Message)
 

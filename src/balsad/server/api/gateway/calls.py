@@ -15,7 +15,7 @@ from balsad.server.api.gateway.routes import Route
 from balsad.server.api.gateway.transcoder import Transcoder
 from balsad.server.api.loopback import HttpCaller
 from balsad.server.api.web.responses import JSON
-from balsad.server.transport import HttpResponder
+from balsad.server.transport.http import HttpResponder
 
 if TYPE_CHECKING:
     from balsad.server.api.gateway.handlers import Gateway

@@ -27,7 +27,7 @@ from balsad.errors import Code
 from balsad.server.api.gateway.go_scan import Ends, GoJsonError, Span
 from balsad.server.api.gateway.jsonpb import INTS, NESTED_MAX, parse
 from balsad.server.api.web.responses import JSON, refuse
-from balsad.server.transport import HttpResponder
+from balsad.server.transport.http import HttpResponder
 
 HTTP_STATUSES: Final = {
     Code.OK: 200,

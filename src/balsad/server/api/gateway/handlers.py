@@ -35,7 +35,8 @@ from balsad.server.api.gateway.routes import ROUTES, Route
 from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
 from balsad.server.api.web.responses import JSON
 from balsad.server.observe.limit_log import Limit
-from balsad.server.transport import HttpRequest, HttpResponder, RpcServer
+from balsad.server.transport.http import HttpRequest, HttpResponder
+from balsad.server.transport.rpc_server import RpcServer
 
 _METADATA_PREFIX: Final = "grpc-metadata-"
 _RESERVED: Final = ("grpc-", "te", "content-type", "user-agent", ":")

@@ -22,7 +22,7 @@ from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, TooLargeE
 if TYPE_CHECKING:
     from balsad.server.api.gateway.handlers import Gateway
     from balsad.server.api.gateway.routes import Route
-    from balsad.server.transport import HttpRequest, HttpResponder
+    from balsad.server.transport.http import HttpRequest, HttpResponder
     from balsad.server.transport.open_body import OpenBody
 
 _PIECE_BYTES: Final = 16 << 10

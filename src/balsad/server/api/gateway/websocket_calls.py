@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from balsad.server.api.gateway.handlers import Gateway
     from balsad.server.api.gateway.parser_thread import Outcome, ParseJob
     from balsad.server.api.gateway.routes import Route
-    from balsad.server.transport import HttpRequest
+    from balsad.server.transport.http import HttpRequest
 
 _BEARER: Final = "Bearer"
 _UNFINISHED_BYTES_MAX: Final = 16 << 10

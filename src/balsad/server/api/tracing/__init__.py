@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
     from balsad.server.api.tracing.calls import Tracing
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
-__all__ = ["open_tracing"]
 
 log = get_logger(__name__)
 

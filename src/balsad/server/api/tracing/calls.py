@@ -26,7 +26,10 @@ from balsad.server.api.tracing.streams import Renewals, Watchers
 if TYPE_CHECKING:
     from balsad.server.api.tracing.collector import Collector
     from balsad.server.config.versions import Level
-    from balsad.server.transport import Call, Headers, Method, RpcServer, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.methods import Headers, Method
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 _FAULTS: Final = frozenset(
     (Code.UNKNOWN, Code.DEADLINE_EXCEEDED, Code.UNIMPLEMENTED, Code.INTERNAL, Code.UNAVAILABLE, Code.DATA_LOSS)

@@ -25,7 +25,7 @@ from opentelemetry.sdk.trace.sampling import ALWAYS_OFF, ParentBased, TraceIdRat
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
 
 log = get_logger(__name__)
 

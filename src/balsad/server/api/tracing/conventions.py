@@ -16,7 +16,7 @@ from balsad.errors import Code
 
 if TYPE_CHECKING:
     from balsad.server.config.versions import Level
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 Attributes = dict[str, str | int | bool]
 

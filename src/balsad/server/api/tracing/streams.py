@@ -16,7 +16,7 @@ from balsad.server.api.tracing.operations import watch_attributes
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.transport import StreamHandler
+    from balsad.server.transport.protocols import StreamHandler
 
 Begin = Callable[[str, Attributes, int], Any]
 """Begins a span by its name, attributes and time."""

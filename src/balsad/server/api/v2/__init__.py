@@ -9,15 +9,14 @@ from balsad.server.api.v2.auth import AuthHandlers
 from balsad.server.api.v2.keys import KeysHandler
 from balsad.server.api.v2.members import MembersHandler, for_users, machines_page, message
 from balsad.server.api.v2.stats import leader_page, self_page, store_page
-from balsad.server.api.web import Handler
+from balsad.server.api.web.responses import Handler
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
     from balsad.server.core.v2.auth import V2Auth
     from balsad.server.core.v2.requests import V2Requests
-    from balsad.server.transport import HttpRequest, HttpResponder
+    from balsad.server.transport.http import HttpRequest, HttpResponder
 
-__all__ = ["v2_mounts"]
 
 JSON_BYTES_MAX: Final = 128 << 10
 

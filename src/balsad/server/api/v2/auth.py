@@ -12,13 +12,12 @@ from urllib.parse import unquote
 from balsad.base.go import json as go_json
 from balsad.errors import RequestError
 from balsad.server.api.v2.members import NO_CREDENTIALS, message
-from balsad.server.api.web import Handler
-from balsad.server.api.web.responses import JSON, allows
-from balsad.server.membership import format_id
-from balsad.server.observe import get_logger
-from balsad.server.transport import HttpRequest, HttpResponder
-from balsad.server.v2store import V2Error
+from balsad.server.api.web.responses import JSON, Handler, allows
+from balsad.server.membership.ids import format_id
+from balsad.server.observe.logs import get_logger
+from balsad.server.transport.http import HttpRequest, HttpResponder
 from balsad.server.v2store.access import AuthRefusalError, Role, User, decode_role, decode_user
+from balsad.server.v2store.errors import V2Error
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service

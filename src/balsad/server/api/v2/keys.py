@@ -17,10 +17,14 @@ from balsad.server.api.v2.members import NO_CREDENTIALS
 from balsad.server.api.v2.parameters import KEYS_PREFIX, parse_key_request
 from balsad.server.api.web.responses import JSON, allows
 from balsad.server.core.v2.requests import V2Requests
-from balsad.server.membership import format_id
-from balsad.server.observe import get_logger
-from balsad.server.transport import HttpRequest, HttpResponder
-from balsad.server.v2store import KEYS_NAMESPACE, Event, Request, V2Error, encode_event, errors
+from balsad.server.membership.ids import format_id
+from balsad.server.observe.logs import get_logger
+from balsad.server.transport.http import HttpRequest, HttpResponder
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event, encode_event
+from balsad.server.v2store.requests import Request
+from balsad.server.v2store.store import KEYS_NAMESPACE
 
 if TYPE_CHECKING:
     from balsad.server.core.v2.auth import V2Auth

@@ -15,11 +15,12 @@ from balsad.errors import (
     PeerURLExistError,
     RequestError,
 )
-from balsad.server.api.web import Handler, refuse
-from balsad.server.api.web.responses import JSON, METHOD_NOT_ALLOWED, allows
-from balsad.server.membership import Member, format_id, new_member, parse_id, parse_urls
-from balsad.server.observe import get_logger
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.api.web.responses import JSON, METHOD_NOT_ALLOWED, Handler, allows, refuse
+from balsad.server.membership.ids import format_id, parse_id
+from balsad.server.membership.member import Member, new_member
+from balsad.server.membership.urls import parse_urls
+from balsad.server.observe.logs import get_logger
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service

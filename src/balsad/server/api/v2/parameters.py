@@ -13,8 +13,11 @@ from urllib.parse import unquote
 
 from balsad.base.go.numbers import parse_bool, parse_uint
 from balsad.base.go.quote import quote_go
-from balsad.server.transport import HttpRequest
-from balsad.server.v2store import KEYS_NAMESPACE, Request, V2Error, errors
+from balsad.server.transport.http import HttpRequest
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.requests import Request
+from balsad.server.v2store.store import KEYS_NAMESPACE
 
 KEYS_PREFIX: Final = "/v2/keys"
 PARAMETERS_MAX: Final = 1000

@@ -10,13 +10,12 @@ from typing import TYPE_CHECKING
 
 from balsad.base.go import json as go_json
 from balsad.base.go.durations import format_duration
+from balsad.base.go.timestamps import format_ns
 from balsad.server.api.v2.members import message
-from balsad.server.api.web import Handler
-from balsad.server.api.web.responses import JSON, allows
+from balsad.server.api.web.responses import JSON, Handler, allows
 from balsad.server.core.v2.requests import V2Requests
-from balsad.server.membership import format_id
-from balsad.server.transport import HttpRequest, HttpResponder
-from balsad.server.v2store import format_ns
+from balsad.server.membership.ids import format_id
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service

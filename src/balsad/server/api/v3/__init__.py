@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from balsad.server.api.v3 import auth
@@ -16,24 +17,16 @@ from balsad.server.api.v3.watch import WatchApi
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import RpcServer
-
-__all__ = ["GrpcServices", "register_services"]
+    from balsad.server.transport.rpc_server import RpcServer
 
 
+@dataclass(frozen=True, slots=True)
 class GrpcServices:
     """Registered services that other parts use."""
 
-    def __init__(
-        self, interceptor: Interceptor | None = None, kv: KvApi | None = None, *, door: Interceptor | None = None
-    ) -> None:
-        """`door` is an alias of `interceptor`."""
-        interceptor = interceptor or door
-        if interceptor is None or kv is None:
-            raise TypeError("GrpcServices() needs interceptor and kv")
-        self.interceptor = self.door = interceptor
-        self.kv = kv
-        self.watch: WatchApi | None = None
+    interceptor: Interceptor
+    kv: KvApi
+    watch: WatchApi
 
 
 def register_services(server: RpcServer, service: Service) -> GrpcServices:
@@ -41,9 +34,8 @@ def register_services(server: RpcServer, service: Service) -> GrpcServices:
     interceptor = Interceptor(service)
     kv = KvApi(service, interceptor)
     kv.register(server)
-    services = GrpcServices(interceptor, kv)
-    services.watch = WatchApi(service, interceptor)
-    services.watch.register(server)
+    watch = WatchApi(service, interceptor)
+    watch.register(server)
     LeaseApi(service, interceptor).register(server)
     ClusterApi(service, interceptor).register(server)
     health = Health()
@@ -51,4 +43,4 @@ def register_services(server: RpcServer, service: Service) -> GrpcServices:
     auth.register(server, service, interceptor)
     health.register(server, interceptor)
     set_priorities(server)
-    return services
+    return GrpcServices(interceptor, kv, watch)

@@ -16,9 +16,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from balsad.server.api.v3.interceptor import Interceptor
-    from balsad.server.auth import AuthStore
+    from balsad.server.auth.store import AuthStore
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call, RpcServer
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.rpc_server import RpcServer
 
 _ENTRY_FIELDS: Final = {
     field.message_type.name: field.name

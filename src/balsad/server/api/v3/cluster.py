@@ -10,15 +10,17 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import MemberBadURLsError
 from balsad.server.core.access import token_of, unless_refused
-from balsad.server.membership import new_member, parse_urls
+from balsad.server.membership.member import new_member
+from balsad.server.membership.urls import parse_urls
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
     from balsad.errors import RequestError
     from balsad.server.api.v3.interceptor import Interceptor
     from balsad.server.core.service import Service
-    from balsad.server.membership import Member
-    from balsad.server.transport import Call, RpcServer
+    from balsad.server.membership.member import Member
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.rpc_server import RpcServer
 
 PEER_URLS_MAX: Final = 100
 

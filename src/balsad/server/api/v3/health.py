@@ -17,7 +17,9 @@ from balsad.server.observe.logs import get_logger
 from balsad.server.proto import health_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.transport import Call, RpcServer, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 log = get_logger(__name__)
 

@@ -18,7 +18,10 @@ from balsad.server.observe.cells import Counter
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call, Headers, RpcServer, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.methods import Headers
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 MessageT = TypeVar("MessageT", bound=Message)
 

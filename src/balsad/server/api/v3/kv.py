@@ -23,9 +23,12 @@ from balsad.server.mvcc.store import NO_READ_LIMIT, ReadLimitError
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call, Headers, RpcServer, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.methods import Headers
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 _Read: TypeAlias = "bytes | rpc_pb2.RangeRequest | Txn"
 """A read: the key of a plain get, any other range, or a txn without writes."""

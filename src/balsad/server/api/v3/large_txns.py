@@ -19,7 +19,7 @@ from balsad.server.core.kv.requests import Txn, txn_of
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 
 class LargeTxns:

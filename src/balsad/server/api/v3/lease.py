@@ -21,13 +21,15 @@ from balsad.errors import (
 )
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.api.v3.lease_lists import MANY, LeaseLists, keys_in_order, lease_rows, leases_by_expiry
-from balsad.server.lease import LeaseExpiredError, NotPrimaryError
+from balsad.server.lease.lessor import LeaseExpiredError, NotPrimaryError
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call, RpcServer, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 RETRY_S: Final = 0.05
 RENEWAL_BYTES: Final = 64

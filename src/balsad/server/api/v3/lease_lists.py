@@ -11,8 +11,8 @@ from balsad.base.merge_sort import MergeSort
 from balsad.base.wire import bytes_field, varint
 
 if TYPE_CHECKING:
-    from balsad.server.lease import Lease
-    from balsad.server.transport import Call
+    from balsad.server.lease.lessor import Lease
+    from balsad.server.transport.call import Call
 
 MANY: Final = 5000
 """Shorter lists are written at once."""

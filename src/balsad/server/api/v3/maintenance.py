@@ -17,13 +17,15 @@ from balsad.errors import Code, NoInflightDowngradeError, NoLeaderError, Request
 from balsad.server.api.v3.interceptor import Interceptor, decode
 from balsad.server.core.access import unless_refused
 from balsad.server.proto import rpc_pb2
-from balsad.server.storage import StorageError
+from balsad.server.storage.errors import StorageError
 
 if TYPE_CHECKING:
     from balsad.server.api.v3.health import Health
     from balsad.server.core.service import Service
-    from balsad.server.storage import BackendSnapshot
-    from balsad.server.transport import Call, RpcServer, StreamHandler
+    from balsad.server.storage.bolt.snapshot import BackendSnapshot
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 log = logging.getLogger(__name__)
 

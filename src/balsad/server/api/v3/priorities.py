@@ -15,7 +15,7 @@ from balsad.server.core.kv.requests import txn_of
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.transport import RpcServer
+    from balsad.server.transport.rpc_server import RpcServer
 
 _PRIORITY_METHODS: Final = (
     "/etcdserverpb.Auth/Authenticate",

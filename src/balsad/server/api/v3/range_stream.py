@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import AuthOldRevisionError, Code, RequestError
 from balsad.server.api.v3.interceptor import decode
-from balsad.server.auth import ANONYMOUS, Identity
+from balsad.server.auth.identity import ANONYMOUS, Identity
 from balsad.server.core.kv.checks import check_key, check_sorting
 from balsad.server.core.reads.range_streams import range_messages
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 UNSENT_BYTES_MAX: Final = 1 << 20
 """The next chunk is read when at most this many bytes wait to be sent."""

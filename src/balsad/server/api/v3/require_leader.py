@@ -15,7 +15,8 @@ from balsad.errors import NoLeaderError
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
-    from balsad.server.transport import Call, StreamHandler
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.protocols import StreamHandler
 
 # Number of checks without a leader, an election timeout apart, after which the streams end.
 CHECKS: Final = 3

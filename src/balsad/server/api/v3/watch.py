@@ -32,8 +32,10 @@ if TYPE_CHECKING:
     from collections.abc import KeysView, Sequence
 
     from balsad.server.core.service import Service
-    from balsad.server.mvcc import WatchBatch
-    from balsad.server.transport import Call, RpcServer, StreamHandler
+    from balsad.server.mvcc.event import WatchBatch
+    from balsad.server.transport.call import Call
+    from balsad.server.transport.protocols import StreamHandler
+    from balsad.server.transport.rpc_server import RpcServer
 
 log = get_logger(__name__)
 

@@ -11,8 +11,8 @@ from typing import Protocol
 
 from balsad.base.go.quote import quote_go
 from balsad.server.api.web.responses import BAD_REQUEST, FORBIDDEN, MISDIRECTED_REQUEST, OK, Handler, refuse
-from balsad.server.observe import get_logger
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.observe.logs import get_logger
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 _log = get_logger(__name__)
 

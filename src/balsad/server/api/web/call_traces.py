@@ -20,7 +20,8 @@ from urllib.parse import parse_qs
 from balsad.server.api.web.responses import OK, Handler
 
 if TYPE_CHECKING:
-    from balsad.server.transport import HttpRequest, HttpResponder, Method
+    from balsad.server.transport.http import HttpRequest, HttpResponder
+    from balsad.server.transport.methods import Method
 
 BOUNDS_S: Final = (0.0, 0.05, 0.1, 0.2, 0.5, 1.0, 10.0, 100.0)
 ERRORS: Final = len(BOUNDS_S)

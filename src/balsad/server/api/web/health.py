@@ -10,9 +10,9 @@ from urllib.parse import parse_qs
 
 from balsad.server.api.web.backend import CORRUPT, NOSPACE, WebBackend
 from balsad.server.api.web.responses import OK, SERVICE_UNAVAILABLE, TEXT, allows, health_json, refuse
-from balsad.server.observe import get_logger
+from balsad.server.observe.logs import get_logger
 from balsad.server.observe.metrics import Metrics
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 _log = get_logger(__name__)
 _ALARM_REASONS: Final = {NOSPACE: "ALARM NOSPACE", CORRUPT: "ALARM CORRUPT"}

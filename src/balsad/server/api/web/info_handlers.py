@@ -16,7 +16,7 @@ from balsad.server.config.versions import versions_page
 from balsad.server.observe.exposition import CONTENT_TYPE
 from balsad.server.observe.metrics import Metrics
 from balsad.server.observe.process import fd_limit, resident_bytes
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 
 def version_page(backend: WebBackend) -> Handler:

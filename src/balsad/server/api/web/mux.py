@@ -13,7 +13,8 @@ from typing import Final
 from urllib.parse import quote, unquote
 
 from balsad.server.api.web.responses import BAD_REQUEST, Handler, not_found, redirect
-from balsad.server.transport import HttpRequest, HttpResponder, PathTable
+from balsad.server.transport.http import HttpRequest, HttpResponder
+from balsad.server.transport.path_table import PathTable
 
 _UNESCAPED: Final = "/:@!$&'()*+,;=~"
 

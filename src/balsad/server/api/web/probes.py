@@ -16,9 +16,9 @@ from balsad.base.go.quote import quote_go
 from balsad.server.api.web.backend import CORRUPT, WebBackend
 from balsad.server.api.web.mux import Mux
 from balsad.server.api.web.responses import OK, PLAIN, SERVICE_UNAVAILABLE, allows, refuse
-from balsad.server.observe import get_logger
+from balsad.server.observe.logs import get_logger
 from balsad.server.observe.metrics import Metrics
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 _log = get_logger(__name__)
 

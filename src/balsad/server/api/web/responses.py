@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from balsad.base.go import json as go_json
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 
 Handler = Callable[[HttpRequest, HttpResponder], None]
 

@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.slices import checkpoint
 from balsad.errors import RequestError
-from balsad.server.auth import ROOT, Identity
+from balsad.server.auth.identity import Identity
+from balsad.server.auth.store import ROOT
 from balsad.server.config.versions import LEVEL_3_5, Level
 from balsad.server.core.kv.requests import DELETE, GET, KEEP, PUT, RANGE, TXN, Operation, Txn
 from balsad.server.proto import auth_pb2, raft_internal_pb2, rpc_pb2
@@ -22,9 +23,9 @@ from balsad.server.proto import auth_pb2, raft_internal_pb2, rpc_pb2
 if TYPE_CHECKING:
     from google.protobuf.message import Message
 
-    from balsad.server.auth import AuthStore
-    from balsad.server.env import Clock
-    from balsad.server.lease import Lease, Lessor
+    from balsad.server.auth.store import AuthStore
+    from balsad.server.env.protocols import Clock
+    from balsad.server.lease.lessor import Lease, Lessor
 
 EVERYTHING: Final = auth_pb2.Permission(permType=auth_pb2.Permission.READWRITE, range_end=b"\0")
 """The permission of the role root, regardless of what was granted to it."""

@@ -13,31 +13,24 @@ from typing import TYPE_CHECKING, Any, Final
 from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
 from balsad.server.core.v2.content import check_request
-from balsad.server.membership import (
-    Attributes,
-    Cluster,
-    Downgrade,
-    MemberAdded,
-    MemberPromoted,
-    MemberRemoved,
-    MemberUpdated,
-    Version,
-    decode_attributes,
-    format_id,
-    parse_cluster_version,
-)
-from balsad.server.raft import ConfChange, ConfChangeV2, ConfState
-from balsad.server.v2store import ClusterVersionPut, MemberAttributesPut, V2Error, apply_request, decode_request
+from balsad.server.membership.cluster import Cluster, MemberAdded, MemberPromoted, MemberRemoved, MemberUpdated
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Attributes, decode_attributes
+from balsad.server.membership.member_stores import Downgrade
+from balsad.server.membership.versions import Version, parse_cluster_version
+from balsad.server.raft.messages import ConfChange, ConfChangeV2, ConfState
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.requests import ClusterVersionPut, MemberAttributesPut, apply_request, decode_request
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.bootstrap import Booted
     from balsad.server.core.log.propose import Result
     from balsad.server.core.protocols import ClusterListener
-    from balsad.server.env import Clock
-    from balsad.server.membership import Member as ClusterMember
-    from balsad.server.membership import MemberChange
-    from balsad.server.v2store import Request
+    from balsad.server.env.protocols import Clock
+    from balsad.server.membership.cluster import MemberChange
+    from balsad.server.membership.member import Member as ClusterMember
+    from balsad.server.v2store.requests import Request
 
 log = logging.getLogger(__name__)
 

@@ -24,7 +24,7 @@ from balsad.errors import (
     RequestTimedOutError,
     UnknownError,
 )
-from balsad.server.auth import ANONYMOUS, Identity
+from balsad.server.auth.identity import ANONYMOUS, Identity
 from balsad.server.core.apply import alarm
 from balsad.server.core.apply.auth import AuthApplier
 from balsad.server.core.apply.cluster import ClusterApplier
@@ -40,10 +40,11 @@ from balsad.server.core.maintenance.alarms import REFUSED_WHEN_CORRUPT
 from balsad.server.core.maintenance.quota import LEASE_COST, Quota
 from balsad.server.proto import raft_internal_pb2, rpc_pb2
 from balsad.server.proto.entries import Originals, decode_leniently, recursion_limit_for, with_originals
-from balsad.server.raft import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot, codec
+from balsad.server.raft import codec
 from balsad.server.raft.kinds import ENTRY_CONF_CHANGE, ENTRY_NORMAL
+from balsad.server.raft.messages import ConfChange, ConfChangeV2, ConfState, Entry, Snapshot
 from balsad.server.storage import schema
-from balsad.server.v2store import is_request as is_v2_request
+from balsad.server.v2store.requests import is_request as is_v2_request
 
 if TYPE_CHECKING:
     from balsad.server.core.log.propose import Pending, Result

@@ -13,13 +13,13 @@ from balsad.server.core.kv.requests import Txn
 from balsad.server.core.kv.sliced import KEYS_AT_ONCE
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.apply.auth import AuthApplier
     from balsad.server.core.apply.long_writes import Work
     from balsad.server.core.apply.tally import Tally
     from balsad.server.core.kv.responses import HeaderBytes
-    from balsad.server.lease import Lessor
-    from balsad.server.mvcc import Store
+    from balsad.server.lease.lessor import Lessor
+    from balsad.server.mvcc.store import Store
     from balsad.server.proto import rpc_pb2
 
 

@@ -24,18 +24,18 @@ from balsad.server.core.kv.execute import reads_values
 from balsad.server.core.kv.ranges import fetched
 from balsad.server.core.kv.requests import DELETE, RANGE, TXN, Txn, delete_of
 from balsad.server.core.kv.responses import HeaderBytes, delete_response, delete_rows
-from balsad.server.raft import EntryType
+from balsad.server.raft.messages import EntryType
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
+    from balsad.server.auth.identity import Identity
     from balsad.server.core.apply.auth import AuthApplier
     from balsad.server.core.apply.tally import Tally
     from balsad.server.core.log.propose import Pending
     from balsad.server.core.parts import Parts
-    from balsad.server.lease import Lease, Lessor
-    from balsad.server.mvcc import Store
+    from balsad.server.lease.lessor import Lease, Lessor
+    from balsad.server.mvcc.store import Store
     from balsad.server.proto import rpc_pb2
-    from balsad.server.raft import Entry
+    from balsad.server.raft.messages import Entry
 
 KEYS_MIN: Final = 5000
 """A write of this many keys is long; fewer take less than 10 ms."""

@@ -16,7 +16,7 @@ from typing import Any, Final
 from google.protobuf.message import DecodeError
 
 from balsad.base.wire import WireError, read_uvarint
-from balsad.server.auth import ANONYMOUS, Identity
+from balsad.server.auth.identity import ANONYMOUS, Identity
 from balsad.server.core.kv.read import read_put, read_txn
 from balsad.server.proto import raft_internal_pb2
 

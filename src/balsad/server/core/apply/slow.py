@@ -18,11 +18,11 @@ from balsad.server.observe.logs import WARN, get_logger, is_written
 from balsad.server.proto import rpc_pb2
 from balsad.server.proto.etcdserver_pb2 import Request
 from balsad.server.proto.raft_internal_pb2 import InternalRaftRequest
-from balsad.server.v2store import is_request as is_v2_request
+from balsad.server.v2store.requests import is_request as is_v2_request
 
 if TYPE_CHECKING:
     from balsad.server.core.log.propose import Result
-    from balsad.server.raft import Entry
+    from balsad.server.raft.messages import Entry
 
 log = get_logger(__name__)
 

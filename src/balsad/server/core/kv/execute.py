@@ -52,12 +52,14 @@ from balsad.server.core.kv.responses import (
     response_head,
     txn_head,
 )
-from balsad.server.mvcc import KeyMeta, lease_of, value_of
+from balsad.server.mvcc.key_value import lease_of, value_of
+from balsad.server.mvcc.revision import KeyMeta
 
 if TYPE_CHECKING:
     from balsad.server.core.apply.tally import Tally
-    from balsad.server.lease import Lessor
-    from balsad.server.mvcc import Store, WriteTxn
+    from balsad.server.lease.lessor import Lessor
+    from balsad.server.mvcc.store import Store
+    from balsad.server.mvcc.write_txn import WriteTxn
 
 
 def begin_read(store: Store, txn: Txn, tally: Tally) -> tuple[bool, list[Operation]]:

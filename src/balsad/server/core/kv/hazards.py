@@ -16,7 +16,7 @@ from balsad.server.mvcc.rows import RowReader
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc import Store
+    from balsad.server.mvcc.store import Store
 
 NAMES_REVISION: Final = 1
 """A range names a revision. Up to 3.6, only the member that the client contacted checks it, unless it is nested."""

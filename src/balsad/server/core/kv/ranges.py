@@ -6,10 +6,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.server.core.kv.responses import HeaderBytes, range_response
-from balsad.server.mvcc import value_of, without_value
+from balsad.server.mvcc.key_value import value_of, without_value
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc import KeyMeta, Store, WriteTxn
+    from balsad.server.mvcc.revision import KeyMeta
+    from balsad.server.mvcc.store import Store
+    from balsad.server.mvcc.write_txn import WriteTxn
     from balsad.server.proto import rpc_pb2
 
 _NONE, _ASCEND, _DESCEND = 0, 1, 2

@@ -13,11 +13,14 @@ from balsad.base.merge_sort import MergeSort
 from balsad.base.slices import checkpoint
 from balsad.server.core.kv.ranges import BY_KEY, DESCEND, fetched, order_of, pass_filters, sort_keys_of
 from balsad.server.core.kv.responses import delete_response, delete_rows, inner_header, range_response, range_rows
-from balsad.server.mvcc import slice_end, without_value
+from balsad.server.mvcc.key_value import without_value
+from balsad.server.mvcc.range_job import slice_end
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc import KeyMeta, Store, WriteTxn
+    from balsad.server.mvcc.revision import KeyMeta
+    from balsad.server.mvcc.store import Store
+    from balsad.server.mvcc.write_txn import WriteTxn
 
 KEYS_AT_ONCE: Final = 1000
 VALUES_AT_ONCE: Final = 16

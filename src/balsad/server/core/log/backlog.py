@@ -15,14 +15,16 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.config.budgets import budgets_of
-from balsad.server.raft import Message, ProposalDroppedError
+from balsad.server.raft.errors import ProposalDroppedError
 from balsad.server.raft.kinds import MSG_APP, MSG_PROP
+from balsad.server.raft.messages import Message
 from balsad.server.raft.sizes import payloads_size
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.apply.dispatch import Applier
-    from balsad.server.raft import MemoryLog, RawNode
+    from balsad.server.raft.log_storage import MemoryLog
+    from balsad.server.raft.node import RawNode
 
 SMALL_ENTRY_BYTES: Final = 2048
 

@@ -36,24 +36,17 @@ from balsad.server.core.log.raft_log_lines import leader_sentence, log_event, wa
 from balsad.server.core.log.read_index import ReadIndex
 from balsad.server.core.log.timeouts import overdue, why_late
 from balsad.server.core.peer_links import NoPeers
-from balsad.server.membership import format_id
-from balsad.server.observe import RAFT_LOGGER
+from balsad.server.membership.ids import format_id
 from balsad.server.observe.limit_log import Limit, LimitLog
-from balsad.server.raft import (
-    NO_TURN,
-    ConfChange,
-    Entry,
-    HardState,
-    ProposalDroppedError,
-    RaftPanic,
-    RawNode,
-    Ready,
-    StepLocalMessageError,
-    StepPeerNotFoundError,
-)
+from balsad.server.observe.logs import RAFT_LOGGER
+from balsad.server.raft.errors import ProposalDroppedError, RaftPanic, StepLocalMessageError, StepPeerNotFoundError
 from balsad.server.raft.kinds import MSG_SNAP
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import WalSnapshot
+from balsad.server.raft.messages import ConfChange, Entry, HardState
+from balsad.server.raft.node import RawNode
+from balsad.server.raft.ready import Ready
+from balsad.server.raft.succession import NO_TURN
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.record import WalSnapshot
 
 if TYPE_CHECKING:
     from balsad.server.core.apply.dispatch import Applier
@@ -62,8 +55,8 @@ if TYPE_CHECKING:
     from balsad.server.core.log.request_ids import RequestIds
     from balsad.server.core.peer_links import PeerLinks
     from balsad.server.core.protocols import DriverListener
-    from balsad.server.env import Clock
-    from balsad.server.raft import Message
+    from balsad.server.env.protocols import Clock
+    from balsad.server.raft.messages import Message
 
 log = logging.getLogger(__name__)
 raft_log = logging.getLogger(RAFT_LOGGER)

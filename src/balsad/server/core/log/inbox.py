@@ -9,7 +9,7 @@ from balsad.server.raft.sizes import limit_size, payloads_size
 
 if TYPE_CHECKING:
     from balsad.server.core.log.propose import Pending
-    from balsad.server.raft import Entry
+    from balsad.server.raft.messages import Entry
 
 BATCH_BYTES_MAX: Final = 8 << 20
 """More requests than this are proposed in several batches, so that the backend's budget is checked in between."""

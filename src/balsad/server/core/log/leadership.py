@@ -20,7 +20,7 @@ from balsad.errors import LeaderChangedError, RequestError
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
-    from balsad.server.env import Clock
+    from balsad.server.env.protocols import Clock
 
 _LEASE_REVOKE_TAG: Final = b"\x4a"
 """The first byte of an InternalRaftRequest that revokes a lease."""

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from balsad.server.core.access import Access
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.request_ids import RequestIds
-    from balsad.server.env import Clock
+    from balsad.server.env.protocols import Clock
 
 # Field numbers of InternalRaftRequest.
 _FIELDS: Final[dict[str, int]] = {

@@ -12,9 +12,9 @@ from balsad.errors import RequestError
 from balsad.server.raft.kinds import ENTRY_NORMAL
 
 if TYPE_CHECKING:
-    from balsad.server.auth import Identity
-    from balsad.server.raft import Entry
-    from balsad.server.transport import Call
+    from balsad.server.auth.identity import Identity
+    from balsad.server.raft.messages import Entry
+    from balsad.server.transport.call import Call
 
 Result = bytes | RequestError
 """A response message, or the error that refuses the request."""

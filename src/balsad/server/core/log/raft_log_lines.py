@@ -13,10 +13,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from balsad.base.go.durations import format_seconds
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 
 if TYPE_CHECKING:
-    from balsad.server.raft import Event, Status
+    from balsad.server.raft.events import Event
+    from balsad.server.raft.ready import Status
 
 log = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from balsad.errors import LeaderChangedError, RequestError, RequestTimedOutError
 if TYPE_CHECKING:
     from balsad.server.core.log.request_ids import RequestIds
     from balsad.server.core.protocols import ReadIndexRequester
-    from balsad.server.raft import ReadState
+    from balsad.server.raft.read_only import ReadState
 
 log = logging.getLogger(__name__)
 

@@ -18,7 +18,9 @@ from collections.abc import Callable
 from typing import Final
 
 from balsad.server.proto import rpc_pb2
-from balsad.server.storage import Backend, StorageError, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
 
 NONE: Final = 0
 NOSPACE: Final = 1

@@ -22,15 +22,15 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.durations import SECOND, format_seconds
 from balsad.errors import RequestError
-from balsad.server.config import compaction_retention
+from balsad.server.config.checks import compaction_retention
 from balsad.server.core.mixed_cluster import UnsafeCompactionError
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
+    from balsad.server.config.server_config import ServerConfig
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
-    from balsad.server.mvcc import Store
+    from balsad.server.mvcc.store import Store
 
 log = logging.getLogger(__name__)
 

@@ -21,7 +21,8 @@ from balsad.server.core.snapshots.disposal import Disposal
 from balsad.server.storage import schema
 
 if TYPE_CHECKING:
-    from balsad.server.storage import Backend, CommitJob
+    from balsad.server.storage.backend import Backend
+    from balsad.server.storage.commit_job import CommitJob
 
 CHANGE_OVERHEAD: Final = 200
 """Bytes of memory that a pending change takes besides its key and value."""

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 
 from balsad.errors import RequestError, StoppedError
 from balsad.server.core.maintenance.publish import v2_put
-from balsad.server.membership import VERSION_PATH, Version, decide_cluster_version, next_cluster_version
+from balsad.server.membership.member_stores import VERSION_PATH
+from balsad.server.membership.versions import Version, decide_cluster_version, next_cluster_version
 from balsad.server.proto import membership_pb2
 
 if TYPE_CHECKING:
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
     from balsad.server.core.maintenance.member_versions import MemberVersions
-    from balsad.server.membership import Cluster
+    from balsad.server.membership.cluster import Cluster
 
 log = logging.getLogger(__name__)
 

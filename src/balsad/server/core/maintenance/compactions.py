@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from balsad.server.core.maintenance.backend_commits import BackendCommits
-    from balsad.server.mvcc import CompactionJob
+    from balsad.server.mvcc.compaction import CompactionJob
 
 
 _BEHIND_S: Final = 0.002

@@ -16,16 +16,18 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from balsad.errors import ClusterIDMismatchError, CompactedError, FutureRevError, RequestError
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.core.callbacks import await_callback
 from balsad.server.core.maintenance.alarms import CORRUPT
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
-    from balsad.server.membership import Cluster, Member
-    from balsad.server.mvcc import HashResult, Store
+    from balsad.server.membership.cluster import Cluster
+    from balsad.server.membership.member import Member
+    from balsad.server.mvcc.hash import HashResult
+    from balsad.server.mvcc.store import Store
 
 log = logging.getLogger(__name__)
 

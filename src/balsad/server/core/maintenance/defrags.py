@@ -15,11 +15,12 @@ from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from balsad.server.storage import DefragJob, Next, StorageError
+from balsad.server.storage.defrag import DefragJob, Next
+from balsad.server.storage.errors import StorageError
 
 if TYPE_CHECKING:
     from balsad.server.core.maintenance.backend_commits import BackendCommits
-    from balsad.server.storage import Backend
+    from balsad.server.storage.backend import Backend
 
 log = logging.getLogger(__name__)
 

@@ -21,14 +21,14 @@ from balsad.errors import (
     RequestError,
     WrongDowngradeVersionFormatError,
 )
-from balsad.server.membership import Version, allowed_downgrade, parse_cluster_version
+from balsad.server.membership.versions import Version, allowed_downgrade, parse_cluster_version
 from balsad.server.proto import membership_pb2
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.maintenance.member_versions import MemberVersions
-    from balsad.server.membership import Cluster
+    from balsad.server.membership.cluster import Cluster
 
 log = logging.getLogger(__name__)
 

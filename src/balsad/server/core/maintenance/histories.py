@@ -18,16 +18,18 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import FutureRevError
 from balsad.server.core.maintenance.corruption import hash_in_slices
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.storage import schema
 
 if TYPE_CHECKING:
     from balsad.server.core.bootstrap import Booted
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.maintenance.corruption import AskHash
-    from balsad.server.membership import Member as ClusterMember
-    from balsad.server.mvcc import HashResult, RestoreJob, Store
-    from balsad.server.storage import Backend
+    from balsad.server.membership.member import Member as ClusterMember
+    from balsad.server.mvcc.hash import HashResult
+    from balsad.server.mvcc.restore import RestoreJob
+    from balsad.server.mvcc.store import Store
+    from balsad.server.storage.backend import Backend
 
 log = logging.getLogger(__name__)
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
-    from balsad.server.lease import Lessor
+    from balsad.server.lease.lessor import Lessor
 
 log = logging.getLogger(__name__)
 

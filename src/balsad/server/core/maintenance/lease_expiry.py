@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestError, StoppedError
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
     from balsad.server.core.protocols import AuditTrail
-    from balsad.server.lease import Lessor
+    from balsad.server.lease.lessor import Lessor
 
 log = logging.getLogger(__name__)
 

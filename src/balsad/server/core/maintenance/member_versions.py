@@ -15,14 +15,15 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.config.versions import level_for
-from balsad.server.membership import MIN_CLUSTER_VERSION, Version, format_id
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.versions import MIN_CLUSTER_VERSION, Version
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.maintenance.newer_peers import NewerPeers
     from balsad.server.core.peer_links import Peers
-    from balsad.server.membership import Cluster
-    from balsad.server.v2store import Store as V2Store
+    from balsad.server.membership.cluster import Cluster
+    from balsad.server.v2store.store import Store as V2Store
 
 log = logging.getLogger(__name__)
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsad.base.go.durations import format_seconds
-from balsad.base.go.sizes import human_bytes
+from balsad.base.go.sizes import humanize_bytes
 from balsad.server.observe.grpc_metrics import grpc_type
 from balsad.server.observe.logs import get_logger
 from balsad.server.storage.snap import DB_FSYNC, DB_SAVE, FSYNC, MARSHALLING
@@ -16,12 +16,12 @@ log = get_logger(__name__)
 SLOW_SYNC_S: Final = 1.0
 
 if TYPE_CHECKING:
-    from balsad.server.env import Clock
-    from balsad.server.mvcc import CompactionJob
+    from balsad.server.env.protocols import Clock
+    from balsad.server.mvcc.compaction import CompactionJob
     from balsad.server.observe.cells import Histogram
     from balsad.server.observe.metrics import Metrics
-    from balsad.server.storage import Backend
-    from balsad.server.transport import Method
+    from balsad.server.storage.backend import Backend
+    from balsad.server.transport.methods import Method
 
 
 def observe_commit(metrics: Metrics) -> Callable[[float, float, float], None]:
@@ -138,7 +138,7 @@ def observe_compaction(metrics: Metrics, clock: Clock, backend: Backend) -> Call
         if job.hash is not None:
             fields["hash"] = job.hash.hash
         for name, size in (("current-db-size", backend.size), ("current-db-size-in-use", backend.size_in_use)):
-            fields |= {f"{name}-bytes": size, name: human_bytes(size)}
+            fields |= {f"{name}-bytes": size, name: humanize_bytes(size)}
         log.info("finished scheduled compaction", extra=fields)
 
     return observe

@@ -9,10 +9,10 @@ import logging
 import os
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.membership import format_id
+from balsad.server.membership.ids import format_id
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
+    from balsad.server.env.protocols import Disk
 
 log = logging.getLogger(__name__)
 

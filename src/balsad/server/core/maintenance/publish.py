@@ -14,21 +14,18 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import RequestError, StoppedError
-from balsad.server.membership import (
-    Attributes,
-    attributes_path,
-    encode_attributes,
-    format_id,
-)
+from balsad.server.membership.ids import format_id
+from balsad.server.membership.member import Attributes, encode_attributes
+from balsad.server.membership.member_stores import attributes_path
 from balsad.server.proto import membership_pb2
-from balsad.server.v2store import Request, encode_request
+from balsad.server.v2store.requests import Request, encode_request
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
     from balsad.server.core.maintenance.member_versions import MemberVersions
-    from balsad.server.membership import Cluster
+    from balsad.server.membership.cluster import Cluster
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.storage import Backend
+from balsad.server.storage.backend import Backend
 
 if TYPE_CHECKING:
     from balsad.server.core.maintenance.alarms import Alarms

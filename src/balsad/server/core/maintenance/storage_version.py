@@ -11,14 +11,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from balsad.server.config.versions import LEVEL_3_5, LEVEL_3_6
-from balsad.server.membership import MIN_CLUSTER_VERSION
+from balsad.server.membership.versions import MIN_CLUSTER_VERSION
 from balsad.server.observe.logs import get_logger
 from balsad.server.storage import schema
 
 if TYPE_CHECKING:
     from balsad.server.config.versions import Level
-    from balsad.server.membership import Cluster
-    from balsad.server.storage import Backend
+    from balsad.server.membership.cluster import Cluster
+    from balsad.server.storage.backend import Backend
 
 log = get_logger(__name__)
 

@@ -13,7 +13,7 @@ from balsad.server.mvcc.watch_retention import TICK_S
 
 if TYPE_CHECKING:
     from balsad.server.core.timers import Timers
-    from balsad.server.mvcc import Store
+    from balsad.server.mvcc.store import Store
 
 GATHER_S: Final = 0.01
 """Delay of the first pass, so that watches that are created together share it."""

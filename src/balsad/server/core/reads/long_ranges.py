@@ -19,7 +19,7 @@ from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import Call
+    from balsad.server.transport.call import Call
 
 KEYS_MIN: Final = 10_000
 """A range of this many keys is read in slices: at once it would take 20 ms or more."""

@@ -25,7 +25,7 @@ from balsad.server.transport.call import Call  # a compiled dataclass needs the 
 
 if TYPE_CHECKING:
     from balsad.server.core.service import Service
-    from balsad.server.transport import RpcServer
+    from balsad.server.transport.rpc_server import RpcServer
 
 ROW_BYTES: Final = 32
 """Memory of a plan for each of its keys."""

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from balsad.server.core.kv.requests import Operation, Txn
     from balsad.server.core.reads.long_ranges import LongRanges
     from balsad.server.core.reads.response_plan import ResponsePlan
-    from balsad.server.mvcc import Store
-    from balsad.server.transport import Call
+    from balsad.server.mvcc.store import Store
+    from balsad.server.transport.call import Call
 
 
 def _range_requests(operations: list[Operation]) -> list[rpc_pb2.RangeRequest]:

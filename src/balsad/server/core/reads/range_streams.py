@@ -16,10 +16,12 @@ from typing import TYPE_CHECKING, Final
 from balsad.base.wire import bytes_field
 from balsad.server.core.kv.ranges import in_order
 from balsad.server.core.kv.responses import range_response
-from balsad.server.mvcc import RangeJob, slice_end, without_value
+from balsad.server.mvcc.key_value import without_value
+from balsad.server.mvcc.range_job import RangeJob, slice_end
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc import KeyMeta, Store
+    from balsad.server.mvcc.revision import KeyMeta
+    from balsad.server.mvcc.store import Store
     from balsad.server.proto import rpc_pb2
 
 FIRST_KEYS: Final = 10

@@ -12,8 +12,9 @@ from balsad.server.mvcc.revision import KEY_BUCKET, revision_key
 from balsad.server.storage.pinned_bucket import PinnedBucket
 
 if TYPE_CHECKING:
-    from balsad.server.mvcc import KeyMeta, Store
-    from balsad.server.storage import Backend
+    from balsad.server.mvcc.revision import KeyMeta
+    from balsad.server.mvcc.store import Store
+    from balsad.server.storage.backend import Backend
 
 
 class ReadView:

@@ -27,12 +27,14 @@ from balsad.server.core.kv.responses import (
     range_rows_size,
     response_head,
 )
-from balsad.server.mvcc import RangeJob, value_of, without_value
+from balsad.server.mvcc.key_value import value_of, without_value
+from balsad.server.mvcc.range_job import RangeJob
 from balsad.server.proto import rpc_pb2
 
 if TYPE_CHECKING:
     from balsad.server.core.reads.read_views import ReadViews
-    from balsad.server.mvcc import KeyMeta, Store
+    from balsad.server.mvcc.revision import KeyMeta
+    from balsad.server.mvcc.store import Store
 
 PIECE_BYTES: Final = 128 << 10
 SLICE_BYTES: Final = 1 << 20

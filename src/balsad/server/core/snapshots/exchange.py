@@ -22,15 +22,16 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from balsad.errors import StoppedError
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.core.apply.cluster import note_capabilities
 from balsad.server.core.maintenance.histories import check_snapshot
 from balsad.server.core.snapshots.disposal import DictShed, Disposal
 from balsad.server.core.snapshots.preparation import AT_ONCE, Preparation
 from balsad.server.core.v2.content import check_saved_tree
-from balsad.server.raft import Message, Snapshot
-from balsad.server.storage import StorageError, schema
-from balsad.server.v2store import SavedStoreError
+from balsad.server.raft.messages import Message, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.errors import StorageError
+from balsad.server.v2store.recovery import SavedStoreError
 
 if TYPE_CHECKING:
     from balsad.server.core.apply.dispatch import Applier
@@ -39,7 +40,8 @@ if TYPE_CHECKING:
     from balsad.server.core.parts import Parts
     from balsad.server.core.peer_links import PeerLinks
     from balsad.server.core.snapshots.tree_saves import TreeSaves
-    from balsad.server.storage import Backend, BackendSnapshot
+    from balsad.server.storage.backend import Backend
+    from balsad.server.storage.bolt.snapshot import BackendSnapshot
 
 log = logging.getLogger(__name__)
 

@@ -17,17 +17,22 @@ from typing import TYPE_CHECKING
 
 from balsad.server.core.v2.content import check_tree, has_left_v2
 from balsad.server.observe.logs import get_logger
-from balsad.server.raft import ConfState, Snapshot
-from balsad.server.storage import SnapError, StorageError, schema, snap_name
-from balsad.server.storage.wal import WalNotFoundError, WalSnapshot, valid_snapshot_entries
-from balsad.server.v2store import recover as recover_tree
+from balsad.server.raft.messages import ConfState, Snapshot
+from balsad.server.storage import schema
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.snap import SnapError, snap_name
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.replay import valid_snapshot_entries
+from balsad.server.storage.wal.segments import WalNotFoundError
+from balsad.server.v2store.recovery import recover as recover_tree
 
 if TYPE_CHECKING:
     from balsad.server.core.bootstrap import Files
-    from balsad.server.env import Disk
-    from balsad.server.membership import Cluster
-    from balsad.server.storage import Backend, Snapshotter
-    from balsad.server.v2store import Store as V2Store
+    from balsad.server.env.protocols import Disk
+    from balsad.server.membership.cluster import Cluster
+    from balsad.server.storage.backend import Backend
+    from balsad.server.storage.snap import Snapshotter
+    from balsad.server.v2store.store import Store as V2Store
 
 log = get_logger(__name__)
 

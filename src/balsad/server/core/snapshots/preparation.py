@@ -11,15 +11,19 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.lease import LeaseRecoveryJob
-from balsad.server.membership import copy_buckets_to_tree
-from balsad.server.mvcc import RestoreJob
-from balsad.server.storage import Backend, StorageError, schema
-from balsad.server.v2store import RecoveryJob, Store, save
+from balsad.server.lease.lessor import LeaseRecoveryJob
+from balsad.server.membership.member_stores import copy_buckets_to_tree
+from balsad.server.mvcc.restore import RestoreJob
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
+from balsad.server.storage.errors import StorageError
+from balsad.server.v2store.recovery import RecoveryJob
+from balsad.server.v2store.saved import save
+from balsad.server.v2store.store import Store
 
 if TYPE_CHECKING:
-    from balsad.server.env import Disk
-    from balsad.server.raft import Snapshot
+    from balsad.server.env.protocols import Disk
+    from balsad.server.raft.messages import Snapshot
 
 AT_ONCE: Final = 4000
 """Number of rows, keys, leases or nodes in a slice, which takes a few milliseconds."""

@@ -24,14 +24,14 @@ from collections import deque
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.config.budgets import budgets_of
-from balsad.server.raft import CompactedError
-from balsad.server.storage import StorageError
+from balsad.server.raft.errors import CompactedError
+from balsad.server.storage.errors import StorageError
 from balsad.server.storage.wal.reader import EntryReader
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.parts import Parts
-    from balsad.server.raft import Entry
+    from balsad.server.raft.messages import Entry
 
 log = logging.getLogger(__name__)
 

@@ -17,10 +17,12 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from balsad.server.config.budgets import budgets_of
-from balsad.server.raft import Snapshot, SnapshotOutOfDateError
+from balsad.server.raft.errors import SnapshotOutOfDateError
 from balsad.server.raft.log_storage import ENTRY_OVERHEAD
-from balsad.server.storage import StorageError
-from balsad.server.storage.wal import WalSnapshot, purge_files
+from balsad.server.raft.messages import Snapshot
+from balsad.server.storage.errors import StorageError
+from balsad.server.storage.wal.record import WalSnapshot
+from balsad.server.storage.wal.segments import purge_files
 
 if TYPE_CHECKING:
     from balsad.server.core.apply.dispatch import Applier

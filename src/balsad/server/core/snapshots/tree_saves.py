@@ -9,10 +9,11 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from balsad.server.v2store import SaveJob, Store
+from balsad.server.v2store.saved import SaveJob
+from balsad.server.v2store.store import Store
 
 if TYPE_CHECKING:
-    from balsad.server.membership import Cluster
+    from balsad.server.membership.cluster import Cluster
 
 AT_ONCE: Final = 2000
 """Number of nodes in a slice, which takes a few milliseconds."""

@@ -26,9 +26,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 from balsad.base.error_values import without_frames
 from balsad.errors import RequestError
-from balsad.server.auth import SALT_BYTES, Identity, hash_password, matches, new_salt
-from balsad.server.observe import get_logger
-from balsad.server.v2store import Event, Request, V2Error, errors
+from balsad.server.auth.identity import Identity
+from balsad.server.auth.passwords import SALT_BYTES, hash_password, matches, new_salt
+from balsad.server.observe.logs import get_logger
+from balsad.server.v2store import errors
 from balsad.server.v2store.access import (
     GUEST,
     GUEST_ROLE,
@@ -41,13 +42,16 @@ from balsad.server.v2store.access import (
     decode_role,
     decode_user,
 )
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event
+from balsad.server.v2store.requests import Request
 
 if TYPE_CHECKING:
-    from balsad.server.auth import AuthStore
+    from balsad.server.auth.store import AuthStore
     from balsad.server.core.passwords import PasswordRequests
     from balsad.server.core.v2.requests import V2Requests
-    from balsad.server.env import Random
-    from balsad.server.transport import HttpRequest
+    from balsad.server.env.protocols import Random
+    from balsad.server.transport.http import HttpRequest
 
 _PREFIX: Final = "/2"
 _BCRYPT_COST: Final = 10

@@ -13,19 +13,21 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from balsad.server.config import StartError
-from balsad.server.membership import Version
+from balsad.server.config.server_config import StartError
 from balsad.server.membership.member_stores import read_version
+from balsad.server.membership.versions import Version
 from balsad.server.observe.logs import get_logger
-from balsad.server.raft import EntryType
+from balsad.server.raft.messages import EntryType
 from balsad.server.storage import schema
-from balsad.server.v2store import Store, is_of_clients, recover, request_in
+from balsad.server.v2store.recovery import recover
+from balsad.server.v2store.requests import is_of_clients, request_in
+from balsad.server.v2store.store import Store
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.raft import Entry
-    from balsad.server.storage import ReadableBuckets
-    from balsad.server.v2store import Request
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.raft.messages import Entry
+    from balsad.server.storage.buckets import ReadableBuckets
+    from balsad.server.v2store.requests import Request
 
 log = get_logger(__name__)
 

@@ -18,15 +18,19 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from balsad.errors import RequestError
-from balsad.server.v2store import Event, Outcome, Request, V2Error, Watcher, encode_request, errors
+from balsad.server.v2store import errors
+from balsad.server.v2store.errors import V2Error
+from balsad.server.v2store.events import Event
+from balsad.server.v2store.requests import Outcome, Request, encode_request
+from balsad.server.v2store.watcher_hub import Watcher
 
 if TYPE_CHECKING:
     from balsad.server.core.log.driver import Driver
     from balsad.server.core.log.proposals import Proposals
     from balsad.server.core.log.propose import Result
     from balsad.server.core.maintenance.member_versions import MemberVersions
-    from balsad.server.env import Clock
-    from balsad.server.v2store import Store as V2Store
+    from balsad.server.env.protocols import Clock
+    from balsad.server.v2store.store import Store as V2Store
 
 log = logging.getLogger(__name__)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.raft.messages import Entry
 from balsad.server.storage.wal.record import ENTRY
 from balsad.server.storage.wal.replay import END, Decoder, WalGapError

@@ -9,7 +9,7 @@ import logging
 import os
 from typing import Final
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.storage.errors import os_error
 from balsad.server.storage.wal.replay import END, Decoder, WalTornError
 from balsad.server.storage.wal.segments import list_segments, open_locked, write_all

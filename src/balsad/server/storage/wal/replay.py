@@ -18,7 +18,7 @@ from typing import Final
 
 from balsad.base.checksum import crc32c
 from balsad.base.wire import WireError
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.raft.codec import decode_entry_at, decode_hard_state
 from balsad.server.raft.messages import Entry, HardState
 from balsad.server.storage.errors import StorageError, os_error

@@ -14,7 +14,7 @@ import re
 import time
 from typing import Final
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.storage.errors import StorageError, os_error
 
 SEGMENT_BYTES: Final = 64_000_000

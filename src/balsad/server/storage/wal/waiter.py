@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final, Protocol
 
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.storage.errors import StorageError
 
 _PROBES: Final = 5

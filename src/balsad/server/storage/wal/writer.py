@@ -18,7 +18,7 @@ from collections.abc import Callable
 from typing import Final
 
 from balsad.base.mypyc_compat import mypyc_attr
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.raft.messages import Entry, HardState
 from balsad.server.storage.errors import StorageError, os_error
 from balsad.server.storage.wal.options import AUTO, HELPER, NO_SYNC, WalOptions

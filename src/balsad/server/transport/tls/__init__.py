@@ -9,25 +9,3 @@ revocation        certificate revocation lists
 expiry            certificate expiry times for metrics
 handshake_errors  Go's messages for failed handshakes
 """
-
-from typing import TYPE_CHECKING
-
-from balsad.base.lazy import importer
-
-if TYPE_CHECKING:
-    from balsad.base.go.cipher_suites import CIPHER_SUITES, TLS13_SUITES
-    from balsad.base.tls.client import client_context
-    from balsad.base.tls.names import PeerCertificate, common_name
-    from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, make_context, why_unusable
-    from balsad.server.transport.tls.suites import openssl_ciphers
-
-__getattr__ = importer(
-    __name__,
-    {
-        "balsad.base.go.cipher_suites": ("CIPHER_SUITES", "TLS13_SUITES"),
-        "balsad.base.tls.client": ("client_context",),
-        "balsad.base.tls.names": ("PeerCertificate", "common_name"),
-        "balsad.server.transport.tls.server": ("CertificateKeeper", "ServerTls", "make_context", "why_unusable"),
-        "balsad.server.transport.tls.suites": ("openssl_ciphers",),
-    },
-)

@@ -12,7 +12,7 @@ from balsad.base.tls.files import certificates_of, load_cas, load_pair
 from balsad.server.transport.tls.renewal import RenewedFiles
 
 if TYPE_CHECKING:
-    from balsad.server.config import TlsConfig
+    from balsad.server.config.server_config import TlsConfig
     from balsad.server.observe.metrics import Metrics
     from balsad.server.transport.tls.server import ServerTls
 

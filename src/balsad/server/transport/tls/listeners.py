@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from balsad.server.config import StartError
+from balsad.server.config.server_config import StartError
 from balsad.server.observe.logs import get_logger
 from balsad.server.transport.tls.limits import warn_of_limits
 from balsad.server.transport.tls.peer import allowed_names, check_pair
@@ -17,9 +17,9 @@ from balsad.server.transport.tls.server import ServerTls, why_unusable
 from balsad.server.transport.tls.suites import VERSIONS
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig, TlsConfig
+    from balsad.server.config.server_config import ServerConfig, TlsConfig
     from balsad.server.config.urls import Url
-    from balsad.server.env import Env
+    from balsad.server.env.protocols import Env
 
 log = get_logger(__name__)
 

@@ -20,7 +20,7 @@ from balsad.base.go.quote import quote_go
 from balsad.base.tls.client import dialing_context
 from balsad.base.tls.files import file_error, load_pair
 from balsad.base.tls.names import NAME_REFUSED, AllowedNames, PeerCertificate, alternative_names, is_for_host
-from balsad.server.config import StartError, TlsConfig
+from balsad.server.config.server_config import StartError, TlsConfig
 from balsad.server.observe.logs import get_logger
 from balsad.server.transport.tls.limits import warn_of_limits
 from balsad.server.transport.tls.renewal import RenewedFiles
@@ -30,12 +30,10 @@ from balsad.server.transport.tls.server import CertificateKeeper, ServerTls, why
 from balsad.server.transport.tls.suites import VERSIONS, limit
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.env import Env
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.env.protocols import Env
 
 log = get_logger(__name__)
-
-Certificate = PeerCertificate
 
 
 class CertificateRefusedError(Exception):
@@ -140,12 +138,12 @@ class PeerTls:
             context.verify_mode = ssl.CERT_NONE
         return context
 
-    def check_name(self, certificate: Certificate) -> None:
+    def check_name(self, certificate: PeerCertificate) -> None:
         """Check the other side's certificate against the allowed names. Raises: CertificateRefusedError."""
         if self._allowed is not None and not self._allowed.has(certificate):
             raise CertificateRefusedError(NAME_REFUSED)
 
-    async def check_client(self, certificate: Certificate, remote_host: str, shown: Iterable[int] = ()) -> None:
+    async def check_client(self, certificate: PeerCertificate, remote_host: str, shown: Iterable[int] = ()) -> None:
         """Check a client that connected from `remote_host` and has `shown` certificates of these serial numbers.
 
         Raises: CertificateRefusedError.
@@ -164,7 +162,7 @@ def make_client_context(trusted_ca_file: str) -> ssl.SSLContext:
     return dialing_context(trusted_ca_file, lambda _: None)
 
 
-async def check_address(certificate: Certificate, host: str) -> None:
+async def check_address(certificate: PeerCertificate, host: str) -> None:
     """Check that a certificate with addresses or hosts is also valid for `host`, an IP address.
 
     Raises: CertificateRefusedError. Source: etcd checkCertSAN.

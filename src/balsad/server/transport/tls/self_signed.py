@@ -11,13 +11,13 @@ import os
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Literal
 
-from balsad.server.config import StartError, TlsConfig
 from balsad.server.config.flag_table import SETTINGS
+from balsad.server.config.server_config import StartError, TlsConfig
 from balsad.server.observe.logs import get_logger
 
 if TYPE_CHECKING:
-    from balsad.server.config import ServerConfig
-    from balsad.server.env import Disk, Env
+    from balsad.server.config.server_config import ServerConfig
+    from balsad.server.env.protocols import Disk, Env
 
 log = get_logger(__name__)
 

@@ -50,7 +50,7 @@ class World:
         return balsadm(*args, "--target", self.target, "-w", "json")
 
     def back_up(self, *flags: str) -> Answer:
-        result = self.run("backup", "run", "--no-proof", *flags)
+        result = self.run("backup", "run", "--no-restore-test", *flags)
         assert result.code == 0, result
         return result
 

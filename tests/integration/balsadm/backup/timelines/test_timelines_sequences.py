@@ -53,7 +53,7 @@ def test_the_backup_of_a_corrupt_member_stays_failed_when_its_verdict_is_lost(wo
     checker = Checker(world, prod)
 
     assert checker.latest().findings == ["loss-backup-unusable"]
-    assert checker.run("backup", "verify", "--drill")[0] == 1
+    assert checker.run("backup", "verify", "--restore-test")[0] == 1
     assert checker.latest().code == REFUSED
 
 
@@ -73,7 +73,7 @@ def test_late_segments_are_not_applied_to_a_backup_from_after_a_restore(
     for _ in range(20):  # The raft index catches up, so that it does not reveal the restore.
         prod.server.call(lambda client: client.kv.delete("missing"))
     put(world, prod, revisions_before_backup)
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
     target.is_responding.set()
     wait_until(lambda: any(f"0{last}-" in name for name in files_of_kind(world, "segment")), "the late segments")
     checker = Checker(world, prod)
@@ -98,13 +98,13 @@ def test_queued_segments_are_all_stored_although_a_backup_has_overtaken_some(
     host.host.target.writes_left = 0
     first = queue(1)
     if not is_restored:
-        actions.back_up(world, prod, "--no-proof")
+        actions.back_up(world, prod, "--no-restore-test")
     last, expected = queue(2), prod.log.current
     host.stop(is_killed=True)
     if is_restored:
         restore_last_snapshot(world, prod)
         put(world, prod, 1)
-        actions.back_up(world, prod, "--no-proof")
+        actions.back_up(world, prod, "--no-restore-test")
     host.start()
     wait_until(lambda: any(f"0{last}-2" in name for name in files_of_kind(world, "segment")), "the queued segments")
 
@@ -129,11 +129,11 @@ def test_a_lease_that_ended_after_the_full_backup_does_not_return(world: World, 
 def test_a_ttl_between_full_backups_is_exact_or_reported(world: World, prod: Cluster, is_stored: bool) -> None:
     actions.grant_lease(world, prod)
     if is_stored:
-        actions.back_up(world, prod, "--no-proof")
+        actions.back_up(world, prod, "--no-restore-test")
     world.put(prod, key=b"unleased")
     expected = prod.log.current
     actions.revoke_leases(world, prod)
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
 
     result = Checker(world, prod).at_revision(expected.revision)
 
@@ -142,23 +142,23 @@ def test_a_ttl_between_full_backups_is_exact_or_reported(world: World, prod: Clu
 
 
 def test_an_interrupted_backup_is_not_resumed_after_a_restore(world: World, prod: Cluster) -> None:
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
     actions.save_snapshot(world, prod)
     put(world, prod, 3)
-    actions.back_up(world, prod, "--no-proof", writes=4)
+    actions.back_up(world, prod, "--no-restore-test", writes=4)
     assert list(world.directory.glob("state/spool/*/run.json"))
     restore_last_snapshot(world, prod)
     put(world, prod, 1)
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
 
     assert Checker(world, prod).latest().state == prod.log.current
 
 
 def test_verify_reads_the_backup_that_latest_would_restore(world: World, prod: Cluster) -> None:
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
     (part,) = files_of_kind(world, "part")
     actions.wipe(world, prod)
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
     world.files[part] = world.files[part][::-1]
 
     assert Checker(world, prod).run("backup", "verify")[0] != 0
@@ -171,7 +171,7 @@ def test_a_reconnecting_archiver_notices_a_backup_of_revisions_that_it_missed(wo
     twin = world.clusters[1]
     restore_last_snapshot(world, twin)
     put(world, twin, 5)
-    flags = "-C", "prod", "--endpoints", twin.server.url, "--command-timeout=60s", "--no-proof"
+    flags = "-C", "prod", "--endpoints", twin.server.url, "--command-timeout=60s", "--no-restore-test"
     assert world.host().balsadm("backup", "run", *flags).json["result"]["is_continuous"]
     actions.restart(world, prod)
     wait_until_archived(world, prod)
@@ -180,11 +180,11 @@ def test_a_reconnecting_archiver_notices_a_backup_of_revisions_that_it_missed(wo
 
 
 def test_the_first_backup_of_a_twin_does_not_count_for_another_cluster(world: World, prod: Cluster) -> None:
-    actions.back_up(world, world.clusters[1], "--no-proof", writes=7)
+    actions.back_up(world, world.clusters[1], "--no-restore-test", writes=7)
     assert [name for name in files_of_kind(world, "claims") if prod.id in name]
     assert not files_of_kind(world, "timeline")
 
-    actions.back_up(world, prod, "--no-proof")
+    actions.back_up(world, prod, "--no-restore-test")
 
     assert Checker(world, prod).latest().state == prod.log.current
 

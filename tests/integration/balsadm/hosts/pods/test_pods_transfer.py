@@ -7,8 +7,7 @@ import pytest
 
 from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.interface import Transport
-from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.transport.interface import HostFailed, Transport
 from balsad.balsadm.hosts.transport.pods.exec import PodTransport
 
 SEGMENT = os.urandom(100_000) + bytes(3 << 20)

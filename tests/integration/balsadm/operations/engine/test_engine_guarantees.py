@@ -18,8 +18,8 @@ from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.commands import operation_kinds
 from balsad.balsadm.hosts import placement
 from balsad.balsadm.hosts.model.host import MemberHost
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import covers_every_quorum
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
 from balsad.balsadm.survey.write_loss.lost_writes import LostWrites
 

@@ -11,7 +11,8 @@ from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.survey.member_files.remote_db import plausible_revision, read_db
 from balsad.server.env.real import UnsyncedDisk
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 REVISION = 7_000_000_123
 

@@ -13,7 +13,7 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.operations.engine import leftovers
 from balsad.balsadm.operations.member_data.archives import pack
 

@@ -24,11 +24,11 @@ from balsad.balsadm.hosts.detection import configured_host
 from balsad.balsadm.hosts.transport.interface import HostUnreachable, Refusal
 from balsad.balsadm.operations.rebuild.refusals.former_hosts import refuse_newer_elsewhere
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import Survivor, apply_whole_log, choose_survivor, survey
-from balsad.balsadm.survey.member_files.positions import read_copy
+from balsad.balsadm.survey.member_files.local_positions import read_copy
 from balsad.balsadm.texts.commands import commands_of
 from balsad.base.ports import HeldPort
 from balsad.client.sync import Client
-from balsad.server.mvcc import Store
+from balsad.server.mvcc.store import Store
 from balsad.testing import Member
 from tests.kit.programs.fake_etcd import running
 

@@ -18,7 +18,7 @@ from balsad.balsadm.backup.formats.segment import (
 )
 from balsad.balsadm.backup.formats.watch_response import Response, parse_response
 from balsad.base.wire import uvarint
-from balsad.client.codec import encode
+from balsad.client.encoding import encode
 from balsad.client.messages import Event, KeyValue, ResponseHeader, WatchResponse
 from balsad.server.proto import rpc_pb2
 

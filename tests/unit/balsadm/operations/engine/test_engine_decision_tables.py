@@ -11,8 +11,8 @@ import pytest
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.member_records import KnownMember
 from balsad.balsadm.survey.member_files.auth_and_leases import LOCK_ID, MANY, ROWS_MAX, StateMark, StoredState
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Match, compare_logs
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file
 from balsad.balsadm.survey.write_loss.kept_cluster import KeptCluster
 from balsad.balsadm.survey.write_loss.kept_log import KeptLog
@@ -25,7 +25,8 @@ from balsad.balsadm.survey.write_loss.snapshot_mark import (
 )
 from balsad.server.env.real import UnsyncedDisk
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 SAME, DIFFERENT, UNKNOWN = Match.SAME, Match.DIFFERENT, Match.UNKNOWN
 MEMBERS = tuple(KnownMember(id=str(number), name=f"m{number}") for number in (1, 2, 3))

@@ -8,9 +8,9 @@ import pytest
 from balsad.balsadm.base.problem import Problem
 from balsad.balsadm.cluster.member_records import KnownMember, Membership
 from balsad.balsadm.hosts.detection import configured_host
-from balsad.balsadm.hosts.transport.machine import HostFailed
+from balsad.balsadm.hosts.transport.interface import HostFailed
 from balsad.balsadm.operations.rebuild.refusals import former_hosts as search
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 
 CHOSEN = DataPosition(name="m1", cluster_id=0xA, term=2, index=500, db_index=500, fingerprint="files")
 

@@ -9,7 +9,7 @@ from balsad.balsadm.cluster.members import free_db_bytes
 from balsad.balsadm.history.usage import FileUsage, Usage
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.operations.space.disk import NOT_COMPACTED, require_room
-from balsad.balsadm.operations.space.operation import SpaceGoal
+from balsad.balsadm.operations.space.plan import SpaceGoal
 from balsad.client.messages import Member, StatusResponse
 
 SIZE = 1 << 30

@@ -15,7 +15,8 @@ from balsad.balsadm.hosts.evidence import member_id_in_wal
 from balsad.balsadm.hosts.files import read_file
 from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.servers import EtcdServer
-from balsad.balsadm.hosts.transport.machine import FilesInUse, machine_of
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.hosts.transport.machine import machine_of
 from balsad.balsadm.hosts.transport.pods.exec import run_in_member
 from balsad.balsadm.hosts.transport.script import load_script
 from balsad.balsadm.kubectl.api import Resource

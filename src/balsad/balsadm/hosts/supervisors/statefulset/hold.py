@@ -35,7 +35,8 @@ from balsad.balsadm.hosts.supervisors.statefulset import bitnami
 from balsad.balsadm.hosts.supervisors.statefulset.claim_marks import ClaimMarks
 from balsad.balsadm.hosts.supervisors.statefulset.installation import describe_pod, survey_pod
 from balsad.balsadm.hosts.supervisors.statefulset.replicas import with_all_replicas
-from balsad.balsadm.hosts.transport.machine import FilesInUse, HostFailed, Machine
+from balsad.balsadm.hosts.transport.interface import FilesInUse, HostFailed
+from balsad.balsadm.hosts.transport.machine import Machine
 from balsad.balsadm.hosts.transport.pods.exec import locate_pod
 from balsad.balsadm.hosts.transport.pods.held import held_at, hold_patch, is_held, release_patch
 from balsad.balsadm.hosts.transport.pods.helper import PULL_ERRORS, Helpers, VolumeUnreachable, helpers_for, node_lost

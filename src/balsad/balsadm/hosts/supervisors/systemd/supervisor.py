@@ -39,7 +39,7 @@ from balsad.balsadm.hosts.supervisors.systemd.unit_start import (
     find_start_fault,
     require_startable,
 )
-from balsad.balsadm.hosts.transport.machine import HostUnreachable
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
 from balsad.balsadm.hosts.transport.probe import Probe
 from balsad.balsadm.hosts.transport.script import Script, load_script
 

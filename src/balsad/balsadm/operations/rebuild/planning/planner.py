@@ -58,7 +58,8 @@ from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, NoSurvivor, choose_survivor
 from balsad.balsadm.operations.rebuild.succession import revisions_on_hosts
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.data_position import DataPosition
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_search.member_hosts import has_data
 from balsad.balsadm.survey.table.actions import SalvageData
 from balsad.balsadm.texts import Note

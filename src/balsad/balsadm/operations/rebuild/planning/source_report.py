@@ -17,7 +17,7 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.planning.request import RebuildRequest
 from balsad.balsadm.output.report import Detail, NextStep, Table
 from balsad.balsadm.output.reporter import Reporter
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.table.actions import RestoreCopy
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.texts import Note

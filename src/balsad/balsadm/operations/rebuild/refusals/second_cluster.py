@@ -15,6 +15,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from balsad.balsadm.base.addresses import address_of
+from balsad.balsadm.base.loopback import is_loopback
 from balsad.balsadm.base.next_command import balsadm
 from balsad.balsadm.base.problem import REFUSED, Problem
 from balsad.balsadm.cluster import routes
@@ -24,7 +25,7 @@ from balsad.balsadm.cluster.server_reports import ServerReport, ask_servers, lik
 from balsad.balsadm.cluster.session import ClusterSession
 from balsad.balsadm.hosts.inspection import reinspect
 from balsad.balsadm.hosts.local_clusters import InstalledMember
-from balsad.balsadm.hosts.model.host import MemberHost, hostname_of, is_loopback
+from balsad.balsadm.hosts.model.host import MemberHost, hostname_of
 from balsad.balsadm.hosts.model.installation import Installation
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.output.reporter import Reporter

@@ -36,12 +36,13 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.file import SourceFile, make_from_file
 from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, SNAPSHOT, apply_whole_log
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_copy
+from balsad.balsadm.survey.member_files.local_positions import read_copy
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_in_file
 from balsad.client.messages import Member
 from balsad.errors import RequestError
-from balsad.server.storage import DataDir
+from balsad.server.storage.datadir import DataDir
 
 _BACKUP: Final = "before.db"
 

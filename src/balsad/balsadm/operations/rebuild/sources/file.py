@@ -26,7 +26,7 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.interface import Source, quota_of, with_source_described, write_new_data
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
 from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, read_kept, supports_v2
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_snapshot import KeptSnapshot
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss

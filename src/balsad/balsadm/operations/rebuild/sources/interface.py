@@ -39,11 +39,11 @@ from balsad.balsadm.operations.member_data.archives import NEW_DB, write_archive
 from balsad.balsadm.operations.member_data.db_metadata import cluster_series, storage_version
 from balsad.balsadm.operations.rebuild.plan import ClusterPlan
 from balsad.balsadm.operations.rebuild.sources.v2_data import KEPT_V2, V2Comparison, record_kept
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.balsadm.survey.write_loss.snapshot_mark import read_mark
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.offline.db_file import open_view
 
 Found = TypeVar("Found")

@@ -34,7 +34,8 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.scan_disk import ScanDisk
 from balsad.server.proto.kv_pb2 import KeyValue
-from balsad.server.storage import Backend, schema
+from balsad.server.storage import schema
+from balsad.server.storage.backend import Backend
 
 _REASONS: Final = {LeaseVerdict.OTHER_HOLDER: "leases.other-holder", LeaseVerdict.RUN_OUT: "leases.run-out"}
 _WITH_LEASE: Final = "leases.with-lease"

@@ -34,7 +34,8 @@ from balsad.balsadm.hosts.data_transfer import HostWork
 from balsad.balsadm.hosts.db_patch import DD_BYTES, PatchedDb, readable_db, stage_patched
 from balsad.balsadm.hosts.detection import supervisor_of
 from balsad.balsadm.hosts.model.host import MemberHost
-from balsad.balsadm.hosts.transport.machine import HostFailed, on_all
+from balsad.balsadm.hosts.transport.interface import HostFailed
+from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.balsadm.operations.engine.displaced_keys import read_source_keys
 from balsad.balsadm.operations.member_data.archives import NEW_PATCH
@@ -50,16 +51,18 @@ from balsad.balsadm.operations.rebuild.sources.interface import (
 from balsad.balsadm.operations.rebuild.sources.survivor import Survivor
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY
 from balsad.balsadm.operations.rebuild.sources.v2_data import carried_over, supports_v2
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled
 from balsad.balsadm.survey.member_files.local_positions import DbState, read_db_state, read_local_log
-from balsad.balsadm.survey.member_files.positions import DataPosition, fetch_recent_log, read_recent_log
+from balsad.balsadm.survey.member_files.positions import fetch_recent_log, read_recent_log
 from balsad.balsadm.survey.member_files.remote_db import UnreadableDb, read_db
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_on_host
 from balsad.server.env.real import real_env
 from balsad.server.offline.db_store import FileBuckets
 from balsad.server.offline.errors import OpsError
-from balsad.server.storage import DataDir, schema
-from balsad.server.storage.bolt import View
+from balsad.server.storage import schema
+from balsad.server.storage.bolt.tree import View
+from balsad.server.storage.datadir import DataDir
 
 _DB_STATE: Final = "db-state.json"
 _NOSPACE: Final = 1

@@ -18,8 +18,9 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.interface import Source
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import COPY, choose_survivor
 from balsad.balsadm.operations.rebuild.sources.v2_data import read_kept
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import Sampled, may_share_history
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 from balsad.balsadm.survey.member_files.sampled_writes import Sample, look_up_on_host
 from balsad.balsadm.survey.write_loss.kept_data import Kept
 from balsad.balsadm.survey.write_loss.kept_evidence import with_samples

@@ -16,9 +16,10 @@ from balsad.balsadm.base.problem import REFUSED, USAGE, Problem
 from balsad.balsadm.cluster.cluster_client import ClusterClient
 from balsad.balsadm.history.salvage import salvage_all
 from balsad.balsadm.hosts.data_transfer import HostWork
-from balsad.balsadm.hosts.transport.machine import FilesInUse
+from balsad.balsadm.hosts.transport.interface import FilesInUse
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import may_share_history, newest_log
-from balsad.balsadm.survey.member_files.positions import DataPosition, read_positions
+from balsad.balsadm.survey.member_files.positions import read_positions
 
 Survivor: TypeAlias = DataPosition
 COPY: Final = "copy"

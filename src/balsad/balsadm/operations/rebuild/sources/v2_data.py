@@ -27,8 +27,8 @@ from balsad.balsadm.hosts.model.release import series_of
 from balsad.balsadm.hosts.transport.machine import on_all
 from balsad.balsadm.hosts.usage import may_have_v2_keys
 from balsad.balsadm.operations.member_data.db_metadata import known_series
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.member_files.histories import may_share_history
-from balsad.balsadm.survey.member_files.positions import DataPosition
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 
 KEPT_V2: Final = "v2.json"

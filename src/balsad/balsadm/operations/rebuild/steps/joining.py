@@ -34,7 +34,8 @@ from balsad.balsadm.hosts.model.host import MemberHost
 from balsad.balsadm.hosts.model.release import series_name, series_of
 from balsad.balsadm.hosts.process_watch import ProcessWatch
 from balsad.balsadm.hosts.retirement import Retirement
-from balsad.balsadm.hosts.transport.machine import HostUnreachable, machine_of, on_all, visiting
+from balsad.balsadm.hosts.transport.interface import HostUnreachable
+from balsad.balsadm.hosts.transport.machine import machine_of, on_all, visiting
 from balsad.balsadm.operations.engine.cluster_record import record_new_cluster
 from balsad.balsadm.operations.engine.host_lock import LockedError
 from balsad.balsadm.operations.engine.joining import await_data

@@ -60,7 +60,7 @@ from balsad.balsadm.operations.rebuild.steps.final_data import final_data_steps
 from balsad.balsadm.operations.rebuild.steps.joining import LaterMembers, VoterWatch, commands_to_add
 from balsad.balsadm.operations.rebuild.steps.resumption import command_to_start_over, steps_to_repeat
 from balsad.balsadm.operations.rebuild.succession import start_timeline
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 from balsad.balsadm.survey.table.situation import RECOVER
 from balsad.balsadm.survey.write_loss.lost_writes import V2Loss
 from balsad.errors import AuthFailedError, RequestError

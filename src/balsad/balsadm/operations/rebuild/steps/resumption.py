@@ -34,7 +34,7 @@ from balsad.balsadm.operations.rebuild.plan import ClusterPlan, RebuildStep
 from balsad.balsadm.operations.rebuild.sources.interface import Source, is_json
 from balsad.balsadm.operations.rebuild.sources.survivor_logs import choose_survivor
 from balsad.balsadm.operations.rebuild.steps.joining import require_voters_present, voter_hosts
-from balsad.balsadm.survey.member_files.positions import DataPosition
+from balsad.balsadm.survey.member_files.data_position import DataPosition
 
 _NEWEST: Final = "newest_member"
 """The journal fact with the member that has acknowledged writes after the source was copied."""

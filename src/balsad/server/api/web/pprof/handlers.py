@@ -25,7 +25,7 @@ from balsad.server.api.web.pprof.heap import heap_profile, heap_text
 from balsad.server.api.web.pprof.profile import Stack, ValueType, count_text, encode
 from balsad.server.api.web.pprof.stacks import strands
 from balsad.server.api.web.responses import NOT_FOUND, OK, TEXT, Handler
-from balsad.server.transport import HttpRequest, HttpResponder
+from balsad.server.transport.http import HttpRequest, HttpResponder
 from balsad.server.transport.task_set import TaskSet
 
 INTERNAL_SERVER_ERROR: Final = 500

@@ -1,4 +1,8 @@
-"""An embedded member: runs `server.Member` on a data dir without listeners, and connects a client by `api.loopback`."""
+"""A member inside this process, without a port. Programs import `open_member` from `balsad.embed`.
+
+It is the same member and gRPC services as in a normal server, without listeners or peers. `api.loopback` connects the
+client.
+"""
 
 from __future__ import annotations
 
@@ -9,14 +13,18 @@ from dataclasses import replace
 from typing import Final
 
 from balsad.client import Client
-from balsad.server.api import register_concurrency, register_services
+from balsad.server.api.concurrency.services import register_concurrency
 from balsad.server.api.loopback import Loopback, LoopbackChannel
-from balsad.server.config import ServerConfig, parse_urls
+from balsad.server.api.v3 import register_services
+from balsad.server.config.server_config import ServerConfig
+from balsad.server.config.urls import parse_urls
 from balsad.server.core.member import Member
-from balsad.server.env import Disk
+from balsad.server.env.protocols import Disk
 from balsad.server.env.real import real_env
-from balsad.server.mvcc import Store, temporary_store
-from balsad.server.transport import Limits, RpcServer
+from balsad.server.mvcc.restore import temporary_store
+from balsad.server.mvcc.store import Store
+from balsad.server.transport.limits import Limits
+from balsad.server.transport.rpc_server import RpcServer
 
 # The peer URL in the member list; nothing listens there.
 PEER_URL: Final = "http://127.0.0.1:2380"
