@@ -19,6 +19,7 @@ _BACKUP_DEPENDENCIES = (
     "pyrage",
     "zstandard",
     "tomlkit",
+    "wcwidth",
     "cryptography",
     "_cffi*.so",
     "typing_extensions.py",

@@ -8,6 +8,7 @@ import pytest
 
 from balsad.base.go.numbers import parse_int, parse_uint
 from balsad.base.go.sizes import humanize_bytes
+from balsad.base.text_width import text_width
 from balsad.ctl.go_text import back_quote, bytes_of, text_of, unquote
 from balsad.ctl.logs import reason
 from balsad.ctl.printers.table import boxed_table_text, table_text
@@ -142,3 +143,8 @@ def test_a_chinese_character_takes_two_columns_of_a_table() -> None:
 
     assert table_text(["name"], rows).splitlines()[1:5] == ["|  NAME  |", "+--------+", "| 节点一 |", "|     m2 |"]
     assert boxed_table_text(["name"], rows).splitlines()[3:5] == ["│ 节点一 │", "│     m2 │"]
+
+
+@pytest.mark.parametrize(("text", "columns"), [("etcd", 4), ("集群", 4), ("e\u0301", 1), ("ที่นี่", 2)])
+def test_text_has_the_width_that_a_terminal_gives_it(text, columns):
+    assert text_width(text) == columns

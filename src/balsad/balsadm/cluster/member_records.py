@@ -13,7 +13,6 @@ A member with stale data reports an old member list. Within one cluster, the hig
 from __future__ import annotations
 
 import json
-import os
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -22,7 +21,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from balsad.balsadm.base.files import persist
+from balsad.balsadm.base.files import PUBLIC_FILE, replace_file
 from balsad.balsadm.base.plain import of_plain, to_plain
 from balsad.balsadm.cluster.members import MemberStatus
 from balsad.client.messages import Member, MemberListResponse
@@ -180,16 +179,10 @@ def forget(path: str, cluster: str) -> None:
 
 
 def _write(path: str, whole: Mapping[str, Any]) -> bool:
-    temporary = f"{path}.{os.getpid()}"
+    text = json.dumps({"format": _FORMAT, "clusters": whole}, indent=1, ensure_ascii=False)
     try:
-        with open(temporary, "w") as file:
-            json.dump({"format": _FORMAT, "clusters": whole}, file, indent=1, ensure_ascii=False)
-        persist(temporary)
-        os.rename(temporary, path)
-        persist(path)
+        replace_file(path, text.encode(), PUBLIC_FILE)
     except OSError:
-        with suppress(OSError):
-            os.unlink(temporary)
         return False
     return True
 

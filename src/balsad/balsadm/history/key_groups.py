@@ -9,7 +9,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from balsad.balsadm.history.objects import ROOT, directory_of, kind_name
-from balsad.balsadm.history.state import printable, shown_key
+from balsad.balsadm.history.state import shown_key
+from balsad.balsadm.output.terminal import visible
 from balsad.balsadm.texts import Note
 
 _FIRST_SEGMENT: Final = re.compile(r".[^/]*/|.[^:._|#-]*[:._|#-]", re.DOTALL)
@@ -62,7 +63,7 @@ def group_keys(keys: Iterable[bytes]) -> list[tuple[str, int]]:
             break
         del counts[largest]
         counts.update(parts)
-    return [(printable(prefix[:_NAME_CHARS_MAX]), count) for prefix, count in counts.most_common()]
+    return [(visible(prefix[:_NAME_CHARS_MAX]), count) for prefix, count in counts.most_common()]
 
 
 def describe_keys(keys: Iterable[bytes]) -> str:

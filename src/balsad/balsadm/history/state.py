@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
+from balsad.balsadm.output.terminal import visible
 from balsad.client.messages import KeyValue
 
 _LOOP_GAP_MAX: Final = 20
@@ -55,11 +56,7 @@ def is_prefix(name: bytes) -> bool:
 
 def shown_key(key: bytes) -> str:
     """A key as printable text."""
-    return printable(key.decode(errors="backslashreplace"))
-
-
-def printable(text: str) -> str:
-    return text if text.isprintable() else "".join(char if char.isprintable() else ascii(char)[1:-1] for char in text)
+    return visible(key.decode(errors="surrogateescape"))
 
 
 def common_start(keys: Sequence[bytes]) -> bytes:

@@ -36,11 +36,12 @@ from balsad.balsadm.history.object_order import write_order
 from balsad.balsadm.history.object_plan import ObjectPlan, ObjectPlanner, find_layout
 from balsad.balsadm.history.object_writer import ObjectWriter
 from balsad.balsadm.history.rollback import Plan, plan_rollback
-from balsad.balsadm.history.state import common_start, printable, shown_key
+from balsad.balsadm.history.state import common_start, shown_key
 from balsad.balsadm.history.verified_state import VerifiedState
 from balsad.balsadm.k8s.links import Owner
 from balsad.balsadm.operations.k8s_restore_checks import RestoreChecks
 from balsad.balsadm.operations.write_quota import QuotaCheck, QuotaReader
+from balsad.balsadm.output.terminal import visible
 from balsad.client import Client
 
 _PAGE_KEYS: Final = 4 * TXN_OPS
@@ -382,7 +383,7 @@ def _unserved_findings(unserved: Mapping[bytes, Owner]) -> Iterator[Finding]:
     for kind, keys in kinds.items():
         names = list(dict.fromkeys(unserved[key].name for key in keys))
         owners = ", ".join(names[:_OWNERS_NAMED_MAX]) + (", ..." if len(names) > _OWNERS_NAMED_MAX else "")
-        facts = {"owner": printable(f"{kind} {owners}"), "count": len(keys), "keys": name_keys(keys)}
+        facts = {"owner": visible(f"{kind} {owners}"), "count": len(keys), "keys": name_keys(keys)}
         yield Finding(id="owner-not-served", remedy="", facts=facts)
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
-from unicodedata import east_asian_width
+
+from balsad.base.text_width import text_width
 
 _GAP = "   "
 _CELLS_MIN = 40
@@ -14,11 +15,10 @@ _WORD = re.compile(r" *(?:（?[\u4e00-\u9fff]|[^ \u4e00-\u9fff][!-~]*(?: %[!-~]*
 
 
 def width(text: str) -> int:
+    """The columns of text that may have colours."""
     if "\x1b" in text:
         text = re.sub(r"\x1b\[\d+m", "", text)
-    if text.isascii():
-        return len(text)
-    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
+    return text_width(text)
 
 
 def columns(rows: Sequence[Sequence[str]], gap: str = _GAP) -> list[str]:

@@ -36,18 +36,27 @@ def printable(text: str, keep: str = "\n\t") -> str:
     """Replace control characters, other than those in `keep`, with escapes such as `\\x1b`."""
     if text.isprintable():
         return text
-    return _UNSAFE.sub(lambda match: match[0] if match[0] in keep else _escape(ord(match[0])), text)
+    return _UNSAFE.sub(lambda match: match[0] if match[0] in keep else escape(match[0]), text)
+
+
+def visible(text: str) -> str:
+    """Escape every invisible character, so that two names that differ also look different."""
+    return text if text.isprintable() else "".join(char if char.isprintable() else escape(char) for char in text)
+
+
+def escape(char: str) -> str:
+    """Write a character as Python does. Above ASCII, `\\xNN` is only for a byte that was not UTF-8."""
+    code = ord(char)
+    if 0xDC80 <= code <= 0xDCFF:
+        return f"\\x{code - 0xDC00:02x}"
+    if 0x80 <= code <= 0xFF:
+        return f"\\u{code:04x}"
+    return ascii(char)[1:-1]
 
 
 def printable_json(text: str) -> str:
     """The same for encoded JSON, which keeps its meaning."""
     return _UNSAFE.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
-
-
-def _escape(code: int) -> str:
-    if code >= 0xDC80:
-        return f"\\x{code - 0xDC00:02x}"
-    return f"\\x{code:02x}" if code < 0x80 else f"\\u{code:04x}"
 
 
 def wants_color(is_terminal: bool, environ: Mapping[str, str]) -> bool:

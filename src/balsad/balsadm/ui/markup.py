@@ -13,6 +13,8 @@ from itertools import groupby
 from typing import Final, Union
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
+from balsad.balsadm.output.terminal import escape
+
 Child = Union[str, int, None, "Iterable[Child]"]
 _VOID: Final = frozenset(("br", "col", "hr", "img", "input", "link", "meta"))
 _KEPT: Final = "\n\t"
@@ -68,18 +70,11 @@ def _pieces(data: bytes) -> Iterator[tuple[str, bool]]:
     """Parts of the text, and whether each is an escaped character."""
     for is_code, chars in groupby(data.decode("utf-8", "surrogateescape"), _is_unseen):
         text = "".join(chars)
-        yield "".join(map(_written_out, text)) if is_code else text, is_code
+        yield "".join(map(escape, text)) if is_code else text, is_code
 
 
 def _is_unseen(char: str) -> bool:
     return not char.isprintable() and char not in _KEPT
-
-
-def _written_out(char: str) -> str:
-    number = ord(char)
-    if 0xDC80 <= number <= 0xDCFF:  # a byte that is not valid UTF-8
-        return f"\\x{number - 0xDC00:02x}"
-    return f"\\u{{{number:x}}}" if number > 0xFFFF else f"\\u{number:04x}" if number > 0xFF else f"\\x{number:02x}"
 
 
 def sentence(text: str) -> Markup:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import ClassVar, Final
 
+from balsad.base.text_width import text_width
 from balsad.ctl.printers.base import Health
 from balsad.ctl.printers.rows import Rows, RowsPrinter, health_rows
 
@@ -14,7 +15,7 @@ _TOO_LONG_PENALTY: Final = 100_000
 def boxed_table_text(header: list[str], rows: list[list[str]]) -> str:
     """The same as etcdctl 3.7 draws it, in one line a row."""
     titles = [title.replace("_", " ").strip().upper() for title in header]
-    widths = [max(_width(line[column]) for line in (titles, *rows)) for column in range(len(header))]
+    widths = [max(text_width(line[column]) for line in (titles, *rows)) for column in range(len(header))]
 
     def rule(left: str, middle: str, right: str) -> str:
         return left + middle.join("\u2500" * (width + 2) for width in widths) + right
@@ -35,7 +36,7 @@ def table_text(header: list[str], rows: list[list[str]]) -> str:
     widths = [
         max(
             *(_wrapped_width(text) for text in (titles[column], *(row[column] for row in rows))),
-            *(_width(line) for lines in (heads[column], *(row[column] for row in cells)) for line in lines),
+            *(text_width(line) for lines in (heads[column], *(row[column] for row in cells)) for line in lines),
         )
         for column in range(len(header))
     ]
@@ -58,22 +59,13 @@ def _lines(cells: list[list[str]], side: str, widths: list[int]) -> list[str]:
     ]
 
 
-def _width(text: str) -> int:
-    """Columns on a terminal: a Chinese character takes two."""
-    if text.isascii():
-        return len(text)
-    from unicodedata import east_asian_width
-
-    return sum(2 if east_asian_width(char) in "WF" else 1 for char in text)
-
-
 def _padded(text: str, side: str, width: int) -> str:
-    return f"{text:{side}{width - _width(text) + len(text)}}"
+    return f"{text:{side}{width - text_width(text) + len(text)}}"
 
 
 def _wrapped_width(text: str) -> int:
     """The smallest width of a cell whose lines may be wrapped."""
-    return min(max(_width(line) for line in text.split("\n")), _WRAP_WIDTH)
+    return min(max(text_width(line) for line in text.split("\n")), _WRAP_WIDTH)
 
 
 def _wrap(text: str) -> list[str]:

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from balsad.balsadm.backup.formats.manifest import FileFacts
+from balsad.balsadm.base.files import replace_file
 from balsad.balsadm.base.problem import Problem, os_errors_as
 from balsad.balsadm.base.state_dir import STALE_S
 from balsad.base.go.errors import reason
@@ -119,10 +120,8 @@ class Spool:
 
     def begin(self, facts: dict[str, Any]) -> None:
         """Record that the snapshot is complete. Raises Problem."""
-        temporary = f"{self._run}.new"
-        with os_errors_as("spool", path=self.directory), open(temporary, "w") as file:
-            json.dump(facts, file)
-        os.rename(temporary, self._run)
+        with os_errors_as("spool", path=self.directory):
+            replace_file(self._run, json.dumps(facts).encode())
 
     def parts(self) -> dict[int, FileFacts]:
         """Size and SHA-256 of what was sent, or was about to be; a truncated last line is ignored."""

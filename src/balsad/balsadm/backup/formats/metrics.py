@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Final
 
+from balsad.balsadm.base.files import PUBLIC_FILE, replace_file
 from balsad.balsadm.base.problem import os_errors_as
 
 HELP: Final = {
@@ -64,8 +65,4 @@ def write_metrics(
             ]
             if rows:
                 lines += [f"# HELP {full} {text}", f"# TYPE {full} gauge", *rows]
-        temporary = f"{path}.new"
-        with open(temporary, "w") as file:
-            file.write("\n".join(lines) + "\n")
-        os.chmod(temporary, 0o644)
-        os.rename(temporary, path)
+        replace_file(path, "".join(f"{line}\n" for line in lines).encode(), PUBLIC_FILE)

@@ -33,7 +33,7 @@ def run(context: Context) -> None:
         if value < 0:
             raise Problem("du-negative", code=USAGE, flag=flag, value=value)
     usage = _measure(context, bytes_of(context.args[0] if context.args else ""), depth)
-    members = _add_largest_file(context, usage)
+    members = [] if context.flags.text("at") else _add_largest_file(context, usage)
     everything = usage.largest()
     shown = everything[: limit or None]
     keys, size = sum(part.keys for part in everything), sum(part.size for part in everything)
