@@ -16,21 +16,21 @@ Key = TypeVar("Key", str, bytes, tuple[Any, int])
 
 _RUN: Final = 4096
 """Number of keys sorted in one piece."""
-_STRETCH: Final = 1024
+_CHUNK_KEYS: Final = 1024
 """Approximate number of keys in a output list."""
 _SAMPLED: Final = 64
 """Distance of the sampled keys that decide where to cut."""
 
 
 class MergeSort(Generic[Key]):
-    """Sorts `keys`, which must not change meanwhile, into `stretches`: lists that follow each other, none empty."""
+    """Sorts `keys`, which must not change meanwhile, into `chunks`: lists that follow each other, none empty."""
 
     def __init__(self, keys: Iterable[Key]) -> None:
         self._keys: Iterator[Key] = iter(keys)
         self._runs: list[list[Key]] = []
         self._places: list[int] = []
         self._cuts: Iterator[Key] | None = None
-        self.stretches: list[list[Key]] = []
+        self.chunks: list[list[Key]] = []
 
     def step(self, count: int) -> bool:
         """Sort about `count` more keys; returns True once all are in order."""
@@ -59,7 +59,7 @@ class MergeSort(Generic[Key]):
             self._runs = []
             return
         sample = sorted(key for run in runs for key in run[_SAMPLED // 2 :: _SAMPLED])
-        every = _STRETCH // _SAMPLED
+        every = _CHUNK_KEYS // _SAMPLED
         self._cuts = iter(sample[every::every])
         self._places = [0] * len(runs)
 
@@ -77,6 +77,6 @@ class MergeSort(Generic[Key]):
         return len(merged)
 
     def _take(self, merged: list[Key]) -> None:
-        pieces = -(-len(merged) // _STRETCH)
+        pieces = -(-len(merged) // _CHUNK_KEYS)
         for piece in range(pieces):
-            self.stretches.append(merged[len(merged) * piece // pieces : len(merged) * (piece + 1) // pieces])
+            self.chunks.append(merged[len(merged) * piece // pieces : len(merged) * (piece + 1) // pieces])

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from balsad.errors import PermissionNotGrantedError, RoleAlreadyExistError, UserAlreadyExistError
 from balsad.server.proto import auth_pb2, rpc_pb2
-from balsad.sim import rpc as told
+from balsad.sim import rpc
 from balsad.sim.history import DONE, REFUSED, PermissionStep
 from balsad.sim.requests import Delete, Put, Range, Request, Txn, prefix_end
 from balsad.sim.rpc import OK
@@ -84,7 +84,7 @@ class PermissionWorkload(Workload):
             if response.code == OK or response.text == PermissionNotGrantedError.message:
                 step.returned, step.outcome = self.client.now, DONE
                 return
-            if response.code != told.REFUSED:
+            if response.code != rpc.REFUSED:
                 step.is_tried_blindly = True
             await self._wait()
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from balsad.sim.world import World
 
 POLL_INTERVAL_S: Final = 0.002
-PATIENCE_S: Final = 8.0
+TIMEOUT_S: Final = 8.0
 
 
 class Figure8:
@@ -51,7 +51,7 @@ class Figure8:
 
     def _when(self, holds: Callable[[], bool], then: Callable[[], None]) -> None:
         world = self._world
-        end = world.timeline.now + PATIENCE_S
+        end = world.timeline.now + TIMEOUT_S
 
         def poll() -> None:
             if world.is_over or world.timeline.now > end:
@@ -80,31 +80,33 @@ class Figure8:
         self._take(leader)
         self._take(friend)
         self._world.network.join()
-        rival: list[Machine] = []
+        second_leader: list[Machine] = []
 
         def is_led() -> bool:
             new_leader = self._world.leader()
             if new_leader is not None:
-                rival.append(new_leader)
+                second_leader.append(new_leader)
             return new_leader is not None
 
-        self._when(is_led, lambda: self._silence(rival[-1], leader, friend))
+        self._when(is_led, lambda: self._silence(second_leader[-1], leader, friend))
 
-    def _silence(self, rival: Machine, leader: Machine, friend: Machine) -> None:
+    def _silence(self, second_leader: Machine, leader: Machine, friend: Machine) -> None:
         """Isolate the new leader while its entries are on its own disk only."""
         world = self._world
-        world.network.isolate(rival.name, [machine.name for machine in world.present() if machine is not rival])
-        self._later(0.3, lambda: self._exchange(rival, leader, friend))
+        world.network.isolate(
+            second_leader.name, [machine.name for machine in world.present() if machine is not second_leader]
+        )
+        self._later(0.3, lambda: self._exchange(second_leader, leader, friend))
 
-    def _exchange(self, rival: Machine, leader: Machine, friend: Machine) -> None:
-        if rival.member is None:
+    def _exchange(self, second_leader: Machine, leader: Machine, friend: Machine) -> None:
+        if second_leader.member is None:
             self._end()
             return
-        raft = rival.member.driver.node.raft
+        raft = second_leader.member.driver.node.raft
         disputed = raft.log.last_index()
         while raft.log.term(disputed - 1) == raft.term:
             disputed -= 1
-        self._take(rival)
+        self._take(second_leader)
         self._world.network.join()
         self._give_back(leader)
         self._give_back(friend)
@@ -120,15 +122,15 @@ class Figure8:
             matches = sorted(progress.match for progress in raft.tracker.progress.values())
             return matches[(len(matches) - 1) // 2] >= disputed and raft.log.term(disputed) < raft.term
 
-        self._when(has_spread, lambda: self._return(heir[-1], rival))
+        self._when(has_spread, lambda: self._return(heir[-1], second_leader))
 
-    def _return(self, heir: Machine, rival: Machine) -> None:
+    def _return(self, heir: Machine, second_leader: Machine) -> None:
         world = self._world
         world.network.isolate(heir.name, [machine.name for machine in world.present() if machine is not heir])
-        self._later(self._random.choice((0.0, 0.05, 0.3)), lambda: self._last(heir, rival))
+        self._later(self._random.choice((0.0, 0.05, 0.3)), lambda: self._last(heir, second_leader))
 
-    def _last(self, heir: Machine, rival: Machine) -> None:
+    def _last(self, heir: Machine, second_leader: Machine) -> None:
         self._take(heir)
         self._world.network.join()
-        self._give_back(rival)
+        self._give_back(second_leader)
         self._later(self._random.uniform(2.0, 5.0), self._end)

@@ -128,7 +128,7 @@ class Machine:
         self.member: Member | None = None
         self.endpoint: Endpoint | None = None  # the endpoint that accepts calls
         self._responding: Endpoint | None = None  # still serving some requests
-        self.lives = 0
+        self.start_count = 0
         self.clock_rate = 1.0
         self.is_removed = False
         self.is_lost = False  # it failed for a reason that the simulation did not inject
@@ -153,13 +153,13 @@ class Machine:
         """Start a new process."""
         if self.process is not None or self.is_removed or self.is_lost or self.is_held:
             return
-        self.lives += 1
+        self.start_count += 1
         self.is_off = self.volume.failed = False
-        process = Process(self.world.timeline, f"{self.name}.{self.lives}")
+        process = Process(self.world.timeline, f"{self.name}.{self.start_count}")
         process.drift(self.clock_rate)
         process.on_exception = self._report_exception
         self.process = process
-        self.world.note("start", self.name, self.lives)
+        self.world.note("start", self.name, self.start_count)
         process.call_soon(self._boot, process)
 
     def _boot(self, process: Process) -> None:

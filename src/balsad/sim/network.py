@@ -130,7 +130,7 @@ class SimLinks:
         assert own.process is not None
         self._process = own.process
         self._urls: dict[int, tuple[str, ...]] = {}
-        self._heard: dict[int, tuple[float, float]] = {}  # since when, last
+        self._contacts: dict[int, tuple[float, float]] = {}  # since when, last
         self._unreachable: dict[int, None] = {}
         self._refusals: dict[int, Refusals] = {}
         self._stopped = False
@@ -150,7 +150,7 @@ class SimLinks:
 
     def remove_peer(self, member_id: int) -> None:
         self._urls.pop(member_id, None)
-        self._heard.pop(member_id, None)
+        self._contacts.pop(member_id, None)
         self._refusals.pop(member_id, None)
 
     def send(self, messages: list[Message]) -> None:
@@ -232,7 +232,7 @@ class SimLinks:
                 refusals.clear()
                 continue
             # Connections with it are broken off.
-            self._heard.pop(member_id, None)
+            self._contacts.pop(member_id, None)
             for url in urls:
                 refusals.note(url, now)
             if refusals.is_gone(urls, now):
@@ -247,10 +247,10 @@ class SimLinks:
         is_there = network.reaches(own, peer.name) and network.reaches(peer.name, own)
         return peer.process is None and not peer.is_off and is_there
 
-    def heard_of(self, member_id: int) -> None:
+    def record_contact(self, member_id: int) -> None:
         now = self._process.time()
-        since, last = self._heard.get(member_id, (now, now))
-        self._heard[member_id] = (now if now - last > SILENCE_S else since, now)
+        since, last = self._contacts.get(member_id, (now, now))
+        self._contacts[member_id] = (now if now - last > SILENCE_S else since, now)
 
     def _note_unreachable(self, member_id: int) -> None:
         """Report the member to raft in the next iteration."""
@@ -331,7 +331,7 @@ class SimLinks:
         self._member.driver.report_snapshot(member_id, ok)
 
     def active_since(self, member_id: int) -> float:
-        since, last = self._heard.get(member_id, (0.0, 0.0))
+        since, last = self._contacts.get(member_id, (0.0, 0.0))
         return since if since and self._process.time() - last <= SILENCE_S else 0.0
 
     def server_versions(self) -> dict[int, str]:
@@ -357,5 +357,5 @@ def _receive(member: Member, data: bytes, url: str) -> None:
     links = member.driver.links
     if isinstance(links, SimLinks):
         links.add_remote(message.from_, url)
-        links.heard_of(message.from_)
+        links.record_contact(message.from_)
     member.driver.step([message])

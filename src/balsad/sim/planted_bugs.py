@@ -200,7 +200,7 @@ def lose_events_at_compaction(world: World, machine: Machine, member: Member) ->
     _replace(hub, "_end_compacted", resume)
 
 
-def tell_events_twice(world: World, machine: Machine, member: Member) -> None:
+def send_events_twice(world: World, machine: Machine, member: Member) -> None:
     """A watcher that caught up is synced one revision too early."""
     hub = member.store.watchers
     make_synced = hub._make_synced
@@ -427,7 +427,7 @@ PLANTED_BUGS: Final[dict[str, PlantedBug]] = {
         ("linearizable",),
     ),
     "lose-events-at-compaction": PlantedBug(lose_events_at_compaction, _WATCHED, ("watch",)),
-    "tell-events-twice": PlantedBug(tell_events_twice, _ALONE, ("watch",)),
+    "send-events-twice": PlantedBug(send_events_twice, _ALONE, ("watch",)),
     "split-revisions": PlantedBug(split_revisions, _ALONE, ("watch",)),
     "renew-by-believed-leadership": PlantedBug(
         renew_by_believed_leadership,

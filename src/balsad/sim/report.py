@@ -25,7 +25,7 @@ def report(world: World) -> str:
         + f"), lease requests {len(history.leases)}, compactions {len(history.compactions)}",
         f"watches: {len(history.watches)} with {sum(len(watch.messages) for watch in history.watches)} messages",
         f"log: {len(world.witness.entries)} entries, {len(world.witness.leaders)} terms with a leader; lives "
-        + ", ".join(f"{machine.name} {machine.lives}" for machine in world.machines),
+        + ", ".join(f"{machine.name} {machine.start_count}" for machine in world.machines),
         "changes of members: "
         + (", ".join(f"{kind} {count}" for kind, count in sorted(world.changes.items())) or "none"),
         "permissions: " + (", ".join(f"{kind} {count}" for kind, count in sorted(permissions.items())) or "none"),

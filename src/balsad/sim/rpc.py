@@ -99,7 +99,7 @@ class SimCall(Call):
         self.send(message)
         self.finish()
 
-    def room(self, most: int) -> int:
+    def capacity(self, most: int) -> int:
         # The simulator does not count unread bytes.
         return 0 if self.pending_bytes > most else PIECE_BYTES
 

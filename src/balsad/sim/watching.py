@@ -140,9 +140,9 @@ class Watcher:
         connection = self.client.stream(machine, WATCH, message, stream)
         if not self.is_steady:
             self.client.process.create_task(self._misbehave(stream, connection))
-        patience = self.client.process.call_later(5.0, self._on_create_timeout, stream, connection)
+        timeout = self.client.process.call_later(5.0, self._on_create_timeout, stream, connection)
         await stream.created
-        patience.cancel()
+        timeout.cancel()
         await stream.ended
         connection.is_over = True
         self._learn(session)

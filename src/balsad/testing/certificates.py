@@ -25,12 +25,12 @@ class CertificateFiles:
     key: str
 
 
-def write_certificates(folder: str) -> CertificateFiles:
+def write_certificates(directory: str) -> CertificateFiles:
     """Write a new server certificate for this machine, and the CA's certificate, which is the same each time."""
     from balsad.base.tls.generate import issue  # It is slow to import, and few tests need TLS.
 
     server = issue(_ca(), "balsad test server", ("127.0.0.1", "::1", *_NAMES), days=_DAYS, for_client=False)
-    files = CertificateFiles(*(os.path.join(folder, name) for name in ("ca.crt", "server.crt", "server.key")))
+    files = CertificateFiles(*(os.path.join(directory, name) for name in ("ca.crt", "server.crt", "server.key")))
     for path, data in (
         (files.ca, _ca().certificate_pem),
         (files.cert, server.certificate_pem),

@@ -13,8 +13,8 @@ from tests.kit.clusters import server_kit
 from tests.kit.clusters.server_kit import Running, in_loop, running
 
 
-def hash_of(life: Running, revision: int) -> tuple[int, int]:
-    job = life.member.store.hash_job(revision)
+def hash_of(harness: Running, revision: int) -> tuple[int, int]:
+    job = harness.member.store.hash_job(revision)
     while not job.step():
         pass
     return job.result.hash, job.result.compact_revision
@@ -22,13 +22,13 @@ def hash_of(life: Running, revision: int) -> tuple[int, int]:
 
 async def poll(folder: Path, facts: Recorded) -> None:
     """Start on the data dir, find what was written, and write on."""
-    async with running(folder) as life:
-        member = life.member
+    async with running(folder) as harness:
+        member = harness.member
         (only,) = member.service.members()
         values = member.store.range(b"k", b"l").kvs
 
         assert member.config.level.name == facts.level
-        assert hash_of(life, facts.revision) == (facts.hash, facts.compact_revision)
+        assert hash_of(harness, facts.revision) == (facts.hash, facts.compact_revision)
         assert len(values) == 24
         assert values[-1].endswith(b"value 24")
         assert (only.id, only.name) == (member.service.member_id, "default")
@@ -37,7 +37,7 @@ async def poll(folder: Path, facts: Recorded) -> None:
         assert len(member.lessor.leases()) == 1
         assert member.booted.tree.read_file("/1/old") == ("1" if facts.has_v2_keys else None)
         done = server_kit.propose(member, "put", rpc_pb2.PutRequest(key=b"later", value=b"1"))
-        await life.until(lambda: done, "a put")
+        await harness.until(lambda: done, "a put")
 
 
 @pytest.mark.parametrize("facts", recorded(), ids=lambda facts: facts.name)
@@ -59,7 +59,7 @@ def test_a_recorded_data_dir_is_refused_at_a_lower_level(facts: Recorded, tmp_pa
         with pytest.raises(StartError, match="server version is lower than determined cluster version"):
             async with running(tmp_path, etcd_level="3.5"):
                 pass
-        async with running(tmp_path) as life:
-            assert hash_of(life, facts.revision) == (facts.hash, facts.compact_revision)
+        async with running(tmp_path) as harness:
+            assert hash_of(harness, facts.revision) == (facts.hash, facts.compact_revision)
 
     in_loop(scenario())

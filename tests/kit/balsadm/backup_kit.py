@@ -34,8 +34,8 @@ class Clock:
     def __call__(self) -> datetime:
         return self.now
 
-    def forward(self, **stretch: float) -> None:
-        self.now += timedelta(**stretch)
+    def forward(self, **duration: float) -> None:
+        self.now += timedelta(**duration)
 
 
 def fill(etcd: Member, count: int = 40, size: int = 10_000) -> None:

@@ -101,11 +101,11 @@ class FakeCall:
     def release_if_small(self) -> None:
         pass
 
-    def has_room(self, most: int) -> bool:
+    def has_capacity(self, most: int) -> bool:
         return self.pending_bytes <= most
 
-    def room(self, most: int) -> int:
-        return 1 << 20 if self.has_room(most) else 0
+    def capacity(self, most: int) -> int:
+        return 1 << 20 if self.has_capacity(most) else 0
 
     def finish(self) -> None:
         self._end(0, "")
@@ -120,7 +120,7 @@ class FakeCall:
         self.closed = True
 
 
-class HeardCall:
+class RecordingCall:
     """A real Call that records its responses. Compiled modules accept no other class."""
 
     def __init__(self, **metadata: bytes) -> None:
@@ -175,7 +175,7 @@ class HeardCall:
 
 def new_call(**metadata: bytes) -> Any:
     """A call to pass as `.given`. The fake one also reports responses that break the protocol."""
-    return HeardCall(**metadata) if is_compiled() else FakeCall(**metadata)
+    return RecordingCall(**metadata) if is_compiled() else FakeCall(**metadata)
 
 
 class InlineMember(Member):
@@ -261,13 +261,13 @@ async def running(
     folder: Path | str, *, disk: Disk | None = None, clock: Clock | None = None, **fields: Any
 ) -> AsyncIterator[Running]:
     """A member that serves requests until the block ends."""
-    life = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), clock)
-    life.start()
+    harness = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), clock)
+    harness.start()
     try:
-        await life.until(lambda: life.ready, "the start")
-        yield life
+        await harness.until(lambda: harness.ready, "the start")
+        yield harness
     finally:
-        await life.member.stop()
+        await harness.member.stop()
 
 
 def in_loop(scenario: Coroutine[Any, Any, None]) -> None:
@@ -357,11 +357,11 @@ async def still(
     folder: Path | str, *, way: str = "decoded", disk: Disk | None = None, **fields: Any
 ) -> AsyncIterator[Feed]:
     """A passive member; the test feeds it entries."""
-    life = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), None, StillMember)
-    member = life.member
+    harness = Running(config_of(folder, **fields), disk if disk is not None else RealDisk(), None, StillMember)
+    member = harness.member
     try:
         yield Feed(member, way)
-        assert not life.failures
+        assert not harness.failures
     finally:
         await member.stop()
 

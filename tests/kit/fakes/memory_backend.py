@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 
 from balsad.server.storage.bolt.runs import LeafRun as Run
-from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.bolt.tree import ItemBatch
 
 
 class MemoryBackend:
@@ -45,20 +45,20 @@ class MemoryBackend:
                     break
         return rows
 
-    def stretches(self, bucket: bytes) -> Iterator[Stretch]:
+    def batches(self, bucket: bytes) -> Iterator[ItemBatch]:
         for key, value in self.scan(bucket, b"", None):
             yield key + value, 0, (len(key),), (len(value),)
 
     def runs(self, bucket: bytes, key_size: int) -> Iterator[Run] | None:
         return None
 
-    def stretches_between(
+    def batches_between(
         self, bucket: bytes, start: bytes, end: bytes, page_bytes: int
-    ) -> tuple[list[Stretch], bytes | None]:
+    ) -> tuple[list[ItemBatch], bytes | None]:
         limit = 3  # rows stand for pages
         rows = self.scan(bucket, start, end, limit)
-        stretches: list[Stretch] = [(key + value, 0, (len(key),), (len(value),)) for key, value in rows]
-        return stretches, rows[-1][0] + b"\0" if len(rows) == limit else None
+        batches: list[ItemBatch] = [(key + value, 0, (len(key),), (len(value),)) for key, value in rows]
+        return batches, rows[-1][0] + b"\0" if len(rows) == limit else None
 
     def copy(self) -> MemoryBackend:
         """The state that a crash would leave now."""

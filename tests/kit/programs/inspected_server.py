@@ -18,12 +18,12 @@ from balsad.__main__ import main
 from balsad.client.stream import Call as ClientCall
 from balsad.server.env import cycle_sweep
 from balsad.server.transport.http1_connection import Http1Connection
-from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.http1_response import Http1Response
 from balsad.server.transport.http2_base import Http2Base
 from balsad.server.transport.stream import Stream
 from tests.kit.processes.servers import Program
 
-SHORT_LIVED = (Stream, Http1Answer, Http1Connection, Http2Base, ClientCall, asyncio.Task)
+SHORT_LIVED = (Stream, Http1Response, Http1Connection, Http2Base, ClientCall, asyncio.Task)
 
 
 def inspected(path):

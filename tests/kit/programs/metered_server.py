@@ -20,7 +20,7 @@ from tests.kit.processes.servers import Program
 
 SCALE = 50
 SLICE_SIZES = {
-    "base.merge_sort": "_RUN _STRETCH _SAMPLED",
+    "base.merge_sort": "_RUN _CHUNK_KEYS _SAMPLED",
     "server.mvcc.catch_up": "ROWS_PER_PASS EVENTS_PER_PASS INDEXED_KEYS_MAX",
     "server.mvcc.hash": "STEP_BYTES_MIN STEP_BYTES_MAX STEP_ROWS",
     "server.mvcc.range_job": "_COUNTED_AT_ONCE_MIN",

@@ -104,29 +104,29 @@ class Client:
         self.open: dict[bytes, bytes | None] = {}
         self.count = 0
         self.call: Any = None
-        self.is_told = False
+        self.is_confirmed = False
 
     def flush(self) -> None:
         """What the member has answered leaves it now."""
-        self.is_told = self.call is not None and self.call.status is not None
+        self.is_confirmed = self.call is not None and self.call.status is not None
 
-    def step(self, life: Running) -> None:
+    def step(self, harness: Running) -> None:
         """Send a random request, once the previous one has completed."""
         if self.call is not None:
-            if not self.is_told:
+            if not self.is_confirmed:
                 return
             assert self.call.status == (0, ""), self.call.status
             self.acked = self.after()
         self.count += 1
-        rnd, service = self.rnd, life.member.service
-        self.call, self.is_told = new_call(), False
+        rnd, service = self.rnd, harness.member.service
+        self.call, self.is_confirmed = new_call(), False
         call = self.call
         key, twin = self.prefix + b"%d" % rnd.randrange(8), self.prefix + b"twin"
         value = b"%d " % self.count + rnd.randbytes(rnd.choice((0, 10, 500, 505, 3000)))
         what = rnd.random()
         if what < 0.6:
             self.open = {key: value}
-            server_kit.put(life.member, call, rpc.PutRequest(key=key, value=value))
+            server_kit.put(harness.member, call, rpc.PutRequest(key=key, value=value))
         elif what < 0.8:
             self.open = {key: None}
             service.delete_range(call.given, rpc.DeleteRangeRequest(key=key))
@@ -143,7 +143,7 @@ class Client:
 
     def recognize(self, rows: list[Row]) -> None:
         """Assert that all acknowledged writes are stored, and record the outcome of the pending one."""
-        if self.is_told and self.call is not None and self.call.status == (0, ""):
+        if self.is_confirmed and self.call is not None and self.call.status == (0, ""):
             self.acked, self.open = self.after(), {}
         stored = {row[0]: row[1] for row in rows if row[0].startswith(self.prefix)}
         short = [
@@ -160,32 +160,32 @@ async def live(disk: CutDisk, clients: list[Client], rnd: random.Random, budgets
     thread = LateThread()
     loop.set_default_executor(thread)
     try:
-        life = Running(config_of(FOLDER, **CONFIG, **budgets), disk, None)
+        harness = Running(config_of(FOLDER, **CONFIG, **budgets), disk, None)
     except PowerCut:
         return False
-    life.flush = lambda: [client.flush() for client in clients] and None
-    life.start()
+    harness.flush = lambda: [client.flush() for client in clients] and None
+    harness.start()
     while True:
         await asyncio.sleep(0)
         if disk.is_off:
-            life.vanish()
-            return life.ready
-        assert not life.failures, life.failures
-        if not life.ready:
+            harness.vanish()
+            return harness.ready
+        assert not harness.failures, harness.failures
+        if not harness.ready:
             thread.turn()  # a replay that fills the backend's budget waits for a commit
             continue
         if rnd.random() < 0.3:
             thread.turn()
         if rnd.random() < 0.01:
-            life.member.service.defrags.start(lambda: None, lambda text: None)
+            harness.member.service.defrags.start(lambda: None, lambda text: None)
         elif rnd.random() < 0.05:
-            life.member.snapshots.begin_purge()
-        elif rnd.random() < 0.02 and life.member.store.current_revision > 20:
-            revision = life.member.store.current_revision - rnd.randrange(1, 15)
-            life.member.service.compact(new_call().given, rpc.CompactionRequest(revision=revision))
+            harness.member.snapshots.begin_purge()
+        elif rnd.random() < 0.02 and harness.member.store.current_revision > 20:
+            revision = harness.member.store.current_revision - rnd.randrange(1, 15)
+            harness.member.service.compact(new_call().given, rpc.CompactionRequest(revision=revision))
         for client in clients:
             if rnd.random() < 0.5:
-                client.step(life)
+                client.step(harness)
 
 
 def copy_of(disk: CutDisk) -> CutDisk:
@@ -199,13 +199,13 @@ def copy_of(disk: CutDisk) -> CutDisk:
 
 
 async def found_by_balsad(disk: CutDisk) -> list[Row]:
-    life = Running(config_of(FOLDER, **CONFIG), disk, None)
-    life.start()
+    harness = Running(config_of(FOLDER, **CONFIG), disk, None)
+    harness.start()
     try:
-        await life.until(lambda: life.ready, "the start")
-        return [row_of(kv_pb2.KeyValue.FromString(kv)) for kv in life.member.store.range(b"\0", b"\0").kvs]
+        await harness.until(lambda: harness.ready, "the start")
+        return [row_of(kv_pb2.KeyValue.FromString(kv)) for kv in harness.member.store.range(b"\0", b"\0").kvs]
     finally:
-        await life.member.stop()
+        await harness.member.stop()
 
 
 def found_by_etcd(disk: CutDisk, folder: Path) -> list[Row]:

@@ -513,14 +513,14 @@ def test_send_backlogs_stay_small_with_many_clients() -> None:
         client.call("/toy.Toy/Talk", b"many100000", end=False)
         talks.append(toy.talks[-1].call)
         if not toy.server.is_crowded:
-            assert talks[0].has_room(1 << 20)
+            assert talks[0].has_capacity(1 << 20)
     assert toy.server.is_crowded
-    assert not any(call.has_room(1 << 20) for call in talks)
-    assert toy.talks[0].call.has_room(1 << 20)
+    assert not any(call.has_capacity(1 << 20) for call in talks)
+    assert toy.talks[0].call.has_capacity(1 << 20)
     pending_sizes: list[int] = []
     talks[0].on_writable = lambda: pending_sizes.append(talks[0].pending_bytes)
     behind[0].send(settings((4, 40_000)))
-    assert talks[0].has_room(1 << 20)
+    assert talks[0].has_capacity(1 << 20)
     assert pending_sizes == [talks[0].pending_bytes]
 
 
@@ -532,10 +532,10 @@ def test_each_catch_up_batch_reduces_the_budget_for_the_next() -> None:
         client = RawClient(toy).open((4, 0))
         client.call("/toy.Toy/Talk", b"hi", end=False)
         call = toy.talks[-1].call
-        allowances.append(call.room(1 << 20))
+        allowances.append(call.capacity(1 << 20))
         call.send(bytes(allowances[-1]))
-        assert call.room(1 << 20) == (0 if toy.server.is_crowded else 25_600_000 - toy.server.held_bytes >> 8)
-        assert call.room(1000) == 0
+        assert call.capacity(1 << 20) == (0 if toy.server.is_crowded else 25_600_000 - toy.server.held_bytes >> 8)
+        assert call.capacity(1000) == 0
     assert allowances[0] >= 99_990
     assert allowances == sorted(allowances, reverse=True)
     assert toy.server.is_crowded
@@ -545,7 +545,7 @@ def test_each_catch_up_batch_reduces_the_budget_for_the_next() -> None:
         toy.talks[-1].call.send(bytes(100_000))
     reader = RawClient(toy).open((4, (1 << 31) - 1))
     reader.call("/toy.Toy/Talk", b"hi", end=False)
-    assert toy.talks[-1].call.room(1 << 20) == 8192
+    assert toy.talks[-1].call.capacity(1 << 20) == 8192
 
 
 @pytest.mark.parametrize("size", [100, 16_384, 16_385, 100_000])

@@ -51,7 +51,7 @@ def _names() -> dict[str, bytes | None]:
     disk.makedirs(_FOLDER)
     house = House(disk)
     try:
-        assert house.turn_until(lambda: house.life.ready)
+        assert house.turn_until(lambda: house.harness.ready)
         client = Caller(house)
         asked = [
             client.call(f"/etcdserverpb.{name}", request.SerializeToString())
@@ -155,11 +155,11 @@ def _start(disk: MappingDisk, directory: str = _FOLDER) -> str:
     except (StartError, StorageError) as error:
         return f"refused: {str(error).replace(_DB, '')}"
     try:
-        house.turn_until(lambda: house.life.ready or house.life.failures)
-        for failure in house.life.failures:
+        house.turn_until(lambda: house.harness.ready or house.harness.failures)
+        for failure in house.harness.failures:
             assert isinstance(failure, StorageError | StartError), failure
             return f"refused later: {failure}"
-        assert house.life.ready, "it neither starts nor says why"
+        assert house.harness.ready, "it neither starts nor says why"
         return _ask(house)
     finally:
         house.close()
@@ -191,8 +191,8 @@ def _ask(house: House) -> str:
         responses = client.answers
         return all(stream_id in responses and responses[stream_id].ended for stream_id in stream_ids)
 
-    responded = house.turn_until(lambda: all_responded() or house.life.failures)
-    for failure in house.life.failures:
+    responded = house.turn_until(lambda: all_responded() or house.harness.failures)
+    for failure in house.harness.failures:
         # Corruption that startup did not detect is reported on first access, and the member stops.
         assert isinstance(failure, StorageError), failure
         return f"refused when asked: {failure}"

@@ -67,11 +67,11 @@ class House:
         self.complaints.append(repr(context.get("exception") or context["message"]))
 
     async def _found(self) -> None:
-        self.life = Running(config_of(self.folder, **_CONFIG), self.disk, None)
-        self.member = self.life.member
+        self.harness = Running(config_of(self.folder, **_CONFIG), self.disk, None)
+        self.member = self.harness.member
         self.server = RpcServer(scheduler=self.loop)
         mount(self.member, self.server, self.server, RpcServer(scheduler=self.loop), None, lambda: (0, 0))
-        self.life.start()
+        self.harness.start()
 
     def turn(self, event: Callable[[], Any] | None = None) -> None:
         """One turn of the loop, which brings this."""
@@ -84,7 +84,7 @@ class House:
         give_up = time.monotonic() + _ANSWER_S
         turns = 0
         while not is_done():
-            if self.life.failures or self.complaints or time.monotonic() > give_up:
+            if self.harness.failures or self.complaints or time.monotonic() > give_up:
                 return bool(is_done())
             turns += 1
             if turns > 50:
@@ -93,7 +93,7 @@ class House:
         return True
 
     def is_well(self) -> None:
-        assert not self.life.failures, self.life.failures
+        assert not self.harness.failures, self.harness.failures
         assert not self.complaints, self.complaints
 
     @property
@@ -163,7 +163,7 @@ class Visitor(RawHttp1):
 def _house(disk: MappingDisk) -> Iterator[House]:
     house = House(disk)
     try:
-        assert house.turn_until(lambda: house.life.ready), "it did not start"
+        assert house.turn_until(lambda: house.harness.ready), "it did not start"
         yield house
     finally:
         house.close()

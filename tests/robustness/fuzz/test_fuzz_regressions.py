@@ -27,7 +27,7 @@ from balsad.server.storage.wal.options import INLINE, WalOptions
 from balsad.server.storage.wal.record import WalSnapshot, encode_record
 from balsad.server.storage.wal.replay import WalError, read_log
 from balsad.server.storage.wal.writer import Wal
-from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, MalformedResponseError, ResponseReader
 from balsad.server.transport.http1_request import CHUNK_LINE_MAX, BadRequestError, ChunkedBody
 from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import MemoryDisk
@@ -83,7 +83,7 @@ def test_a_snapshot_in_two_pieces_is_refused() -> None:
 
 
 def test_endless_interim_responses() -> None:
-    reader = AnswerReader()
+    reader = ResponseReader()
     data = b"HTTP/1.1 100 Continue\r\n\r\n" * 2500
     assert len(data) < HEAD_BYTES_MAX
     assert reader.feed(data + b"HTTP/1.1 204 No Content\r\n\r\n") == b""
@@ -91,9 +91,9 @@ def test_endless_interim_responses() -> None:
 
 
 def test_a_header_that_arrives_byte_by_byte_is_scanned_once() -> None:
-    reader = AnswerReader()
+    reader = ResponseReader()
     begun = time.process_time()
-    with pytest.raises(BrokenAnswerError, match="too large"):
+    with pytest.raises(MalformedResponseError, match="too large"):
         for _ in range(HEAD_BYTES_MAX + 1):
             reader.feed(b"x")
     # It was 60 times as long.

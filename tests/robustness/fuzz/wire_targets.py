@@ -17,7 +17,7 @@ from balsad.server.peer.codec import AppDecoder, AppEncoder, EncodedEntries, Fra
 from balsad.server.raft import messages as raft
 from balsad.server.transport.grpc_headers import GzipError, decode_binary, gunzip, gzip, parse_timeout
 from balsad.server.transport.header_block import HeaderBlockError, decode_stateless, encode
-from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, MalformedResponseError, ResponseReader
 from tests.kit.fakes import wire as kit
 from tests.kit.fakes.wire import RawClient, RawHttp1, Toy, frame, message
 from tests.robustness.fuzz.codec_targets import encoded_messages, message_values
@@ -85,13 +85,13 @@ def _message_corpus() -> list[bytes]:
 
 
 def _read_response(parts: list[bytes]) -> tuple[Any, ...]:
-    reader = AnswerReader()
+    reader = ResponseReader()
     body = b""
     try:
         for part in parts:
             body += reader.feed(part)
         reader.feed_eof()
-    except BrokenAnswerError as error:
+    except MalformedResponseError as error:
         return (body, str(error))
     return (body, "", reader.status, reader.headers, reader.surplus, reader.may_stay_open)
 

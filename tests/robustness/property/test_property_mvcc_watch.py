@@ -50,7 +50,7 @@ class Reader:
 
     def __init__(self, store: Store) -> None:
         self.store = store
-        self.room = 4
+        self.capacity = 4
         self.told: dict[int, list[WatchBatch]] = {}
         self.expected_from: dict[int, int] = {}
         self.interest: dict[int, tuple[bytes, bytes, bool, bool]] = {}
@@ -59,7 +59,7 @@ class Reader:
         """Watches that a compaction ended: they hold their ids until they are canceled."""
         self.protected: set[int] = set()
         """Watches that no compaction may cancel."""
-        self.stream: WatchStream = store.watchers.open(self.take, unread=lambda: int(self.room == 0))
+        self.stream: WatchStream = store.watchers.open(self.take, unread=lambda: int(self.capacity == 0))
         self.quiet = False
 
     @property
@@ -69,9 +69,9 @@ class Reader:
 
     def take(self, watch_id: int, batch: WatchBatch) -> bool:
         assert not self.quiet, "the sink was called inside watch()"
-        if self.room == 0:
+        if self.capacity == 0:
             return False
-        self.room -= 1
+        self.capacity -= 1
         if watch_id == PROGRESS_ID:
             for each in self.interest:
                 self.told[each].append(batch)
@@ -95,10 +95,10 @@ class Watching(RuleBasedStateMachine):
         self.model = Model()
         self.readers = [Reader(self.store), Reader(self.store)]
 
-    @initialize(events_at_once=st.sampled_from([1, 2, 1000]), room=st.integers(0, 4))
-    def begin(self, events_at_once: int, room: int) -> None:
+    @initialize(events_at_once=st.sampled_from([1, 2, 1000]), capacity=st.integers(0, 4))
+    def begin(self, events_at_once: int, capacity: int) -> None:
         self.store.watchers.events_at_once = events_at_once
-        self.read(0, room)
+        self.read(0, capacity)
         for which in (0, 1):
             self.watch(which, b"a", b"d", 0, True, 0, (False, False))
 
@@ -155,9 +155,9 @@ class Watching(RuleBasedStateMachine):
             reader.interest.pop(pick, None)
             reader.over.pop(pick, None)
 
-    @rule(which=st.integers(0, 1), room=st.integers(0, 5))
-    def read(self, which: int, room: int) -> None:
-        self.readers[which].room = room
+    @rule(which=st.integers(0, 1), capacity=st.integers(0, 5))
+    def read(self, which: int, capacity: int) -> None:
+        self.readers[which].capacity = capacity
 
     @rule(which=st.integers(0, 1))
     def resume(self, which: int) -> None:
@@ -203,7 +203,7 @@ class Watching(RuleBasedStateMachine):
         for _ in range(len(self.readers) + 1):
             hub.retry_victims()
             for reader in self.readers:
-                if reader.room == 0:
+                if reader.capacity == 0:
                     reader.protected.clear()
             for _ in range(CLIENT_TICKS_MAX + 1):
                 hub.tick()
@@ -247,7 +247,7 @@ class Watching(RuleBasedStateMachine):
         """Once they read again, everybody gets everything."""
         hub = self.store.watchers
         for reader in self.readers:
-            reader.room = 1 << 30
+            reader.capacity = 1 << 30
         hub.retry_victims()
         for _ in range(2000):
             if not hub.wants_sync:

@@ -237,9 +237,9 @@ def test_a_member_logs_and_answers_the_same(history: list[rpc.TxnRequest]) -> No
         disk = MappingDisk()
         disk.makedirs("/d")
         heard: list[Any] = []
-        async with running("/d", disk=disk, max_txn_ops=OPERATIONS_MAX) as life:
-            interceptor = Interceptor(life.member.service)
-            api = KvApi(life.member.service, interceptor)
+        async with running("/d", disk=disk, max_txn_ops=OPERATIONS_MAX) as harness:
+            interceptor = Interceptor(harness.member.service)
+            api = KvApi(harness.member.service, interceptor)
             known = Headers("", "", {}, [])
             interceptor.admit(known)
             ways: set[bool] = set()
@@ -253,13 +253,13 @@ def test_a_member_logs_and_answers_the_same(history: list[rpc.TxnRequest]) -> No
                         api.txn(call, raw)
                     except RequestError as error:
                         call.fail(error.code, error.text)
-                    await life.answer(call)
+                    await harness.answer(call)
                 heard.append(((0, ""), [at_once]) if is_answered else (call.status, call.messages))
                 ways.add(is_answered)
-            storage = life.member.booted.log_storage
+            storage = harness.member.booted.log_storage
             entries = storage.entries(storage.first_index(), storage.last_index() + 1)
             logged.append([txn_logged(entry.data) for entry in entries if entry.data[:1] == b"\x32"])
-            hashes.append(life.member.store.hash_by_revision(0).hash)
+            hashes.append(harness.member.store.hash_by_revision(0).hash)
             assert not tail or True not in ways
         answers.append(heard)
 

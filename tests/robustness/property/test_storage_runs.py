@@ -25,7 +25,7 @@ def runs_of(backend: Backend, key_size: int = 4) -> list[LeafRun]:
 
 
 def items_of(runs: list[LeafRun]) -> list[tuple[bytes, bytes]]:
-    return [item for run in runs for item in split(run.stretches())]
+    return [item for run in runs for item in split(run.batches())]
 
 
 def test_runs_are_the_whole_bucket_in_order(tmp_path: Path) -> None:
@@ -39,7 +39,7 @@ def test_runs_are_the_whole_bucket_in_order(tmp_path: Path) -> None:
     assert any(len(run.data) > PAGE for run in runs if run.starts)
     for run in runs:
         if run.starts:
-            assert [run.data[start : start + 4] for start in run.starts] == [key for key, _ in split(run.stretches())]
+            assert [run.data[start : start + 4] for start in run.starts] == [key for key, _ in split(run.batches())]
     assert not any(run.starts for run in runs_of(backend, key_size=5))
     backend.put(KEY, b"0004", b"waits for its commit")
     assert backend.runs(KEY, 4) is None

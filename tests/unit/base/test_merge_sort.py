@@ -25,11 +25,11 @@ def test_it_sorts(count: int, order: str) -> None:
     steps = 0
     while not sort.step(1000):
         steps += 1
-    assert [key for stretch in sort.stretches for key in stretch] == sorted(keys)
-    assert all(sort.stretches)
+    assert [key for chunk in sort.chunks for key in chunk] == sorted(keys)
+    assert all(sort.chunks)
     if order != "alike":
-        assert max(map(len, sort.stretches), default=0) <= merge_sort._STRETCH
-        # Each key is sorted once in its run and once in its stretch; runs are what one step takes at least.
+        assert max(map(len, sort.chunks), default=0) <= merge_sort._CHUNK_KEYS
+        # Each key is sorted once in its run and once in its chunk; runs are what one step takes at least.
         assert steps >= count // merge_sort._RUN + (count // 3000 if count > merge_sort._RUN else 0) - 1
 
 
@@ -40,7 +40,7 @@ def test_sorted_keys_take_what_was_sorted() -> None:
     while not sort.step(500):
         pass
     actual, expected = SortedKeys(), SortedKeys()
-    actual.take_stretches(sort.stretches)
+    actual.take_chunks(sort.chunks)
     expected.reset(keys)
     for seed in range(200):
         number = random.Random(seed).randrange(40_000)

@@ -31,7 +31,7 @@ def main() -> None:
     from balsad.ctl.console import Console, leave
     from balsad.ctl.etcdctl import tidy_environment
 
-    take_signals_as_go(hears_interrupts=True)
+    take_signals_as_go(handles_interrupts=True)
     tidy_environment()
     console = Console()
     leave(console, run(console, sys.argv[1:]))

@@ -169,7 +169,7 @@ class FileState:
         key."""
         after = encode_revision(self.revision + 1, 0)
         needle = b"\x0a" + uvarint(len(prefix)) + prefix if whole else prefix
-        for rows, at, key_sizes, value_sizes in self._view.stretches(schema.KEY):
+        for rows, at, key_sizes, value_sizes in self._view.batches(schema.KEY):
             if rows[at : at + _REVISION_BYTES] >= after:
                 return
             if needle not in rows:

@@ -44,7 +44,7 @@ def read_file_keys(path: str) -> KeySet:
 def _read_view(view: View) -> KeySet:
     entries: dict[bytes, bytes] = {}
     last_write, past = 1, Past(compacted_revision(view))
-    for data, at, key_sizes, value_sizes in view.stretches(schema.KEY):
+    for data, at, key_sizes, value_sizes in view.batches(schema.KEY):
         for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
             row, at = data[at : at + key_size], at + key_size + value_size
             if not value_size:  # a restore marks its new revision with an empty row

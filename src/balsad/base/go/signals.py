@@ -29,9 +29,9 @@ IGNORED: Final = (
 _SIGNAL_STACK_BYTES: Final = 256 << 10
 
 
-def take_signals_as_go(*, hears_interrupts: bool = False) -> None:
+def take_signals_as_go(*, handles_interrupts: bool = False) -> None:
     """Set up signals as in a Go program, at its start. Handlers of interrupts get a KeyboardInterrupt."""
-    if not hears_interrupts:
+    if not handles_interrupts:
         end_by_interrupt()
     for number in IGNORED:
         signal.signal(number, signal.SIG_IGN)

@@ -15,9 +15,9 @@ from balsad.server.api.v2 import v2_mounts
 from balsad.server.api.v3 import register_services
 from balsad.server.api.web.call_traces import CallTraces
 from balsad.server.api.web.handler import client_handler, monitoring_handler
-from balsad.server.api.web.pprof.handlers import pprof_pages
+from balsad.server.api.web.pprof.handlers import pprof_handlers
 from balsad.server.api.web.responses import Handler
-from balsad.server.api.web_backend import MemberPages
+from balsad.server.api.web_backend import MemberWebBackend
 from balsad.server.core.maintenance.metrics import observe_calls
 from balsad.server.core.scrape import (
     copy_client_requests,
@@ -51,7 +51,7 @@ def mount(
     config, service = member.config, member.service
     services = register_services(server, service)
     register_concurrency(server, services.interceptor)
-    handlers = MemberPages(service)
+    handlers = MemberWebBackend(service)
     metrics = member.metrics
     metrics.methods = lambda: server.methods
     if metrics.grpc_handling_s is not None:
@@ -77,14 +77,14 @@ def mount(
         paged.takes_open_body = takes_open_body
     if config.enable_pprof or config.log_level == "debug":
         log.info("pprof is enabled", extra={"path": "/debug/pprof"})
-        mounts |= pprof_pages()
+        mounts |= pprof_handlers()
     if config.log_level == "debug":
         mounts |= CallTraces(server.methods, server.stopwatch).pages()
     if recorder is not None:
         mounts = record_calls(recorder, member, server, mounts)
     slow_calls = SlowCalls(server, config, metrics.slow_apply)
     if not slow_calls.notes_all:
-        member.timers.every("slow calls", CHECK_INTERVAL_S, slow_calls.look)
+        member.timers.every("slow calls", CHECK_INTERVAL_S, slow_calls.track_open_calls)
     assert services.watch is not None
     member.timers.every("load counters", ADJUST_INTERVAL_S, LoadCounters(server, services.watch).adjust)
     paged.http = client_handler(

@@ -1,9 +1,9 @@
 """Slow calls: log lines for unary calls above the configured duration.
 
-    call is read ──(`look` runs: it is tracked)──> it ends ──(took longer than a limit)──> log line
+    call is read ──(`track_open_calls` runs: it is tracked)──> it ends ──(took longer than a limit)──> log line
 
-`look` runs every 100 ms, so it sees every call that takes longer, and faster calls cost nothing. At log level debug,
-where all calls are logged, or with a lower limit, every call is tracked from its start.
+`track_open_calls` runs every 100 ms, so it sees every call that takes longer, and faster calls cost nothing. At log
+level debug, where all calls are logged, or with a lower limit, every call is tracked from its start.
 
 Every slow call logs "request stats". Reads also log "apply request took too long", which has its own limit. For writes,
 that line is logged when the entry is applied (`core.apply.slow`).
@@ -71,9 +71,9 @@ class SlowCalls:
             if self.notes_all:
                 method.note_ends(self._ended, with_fast=True)
             else:
-                method.tell_ends(self._ended)
+                method.notify_ends(self._ended)
 
-    def look(self) -> None:
+    def track_open_calls(self) -> None:
         """Track the open calls, so that their end is reported."""
         since, self._checked_at = self._checked_at, self._now()
         if any(method.is_busy for method in self._unary):

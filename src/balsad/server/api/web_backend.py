@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from balsad.server.core.service import Service
 
 
-class MemberPages:
+class MemberWebBackend:
     """Implements web.WebBackend with a member's Service."""
 
     def __init__(self, service: Service) -> None:

@@ -70,7 +70,7 @@ class _Audience:
         self.first = watchers[0]
         self.start = min([watcher.min_revision for watcher in watchers])
         # Events beyond the space in the streams would be read in vain.
-        self.size_max = max(1, min(BYTES_PER_BATCH, max([watcher.stream.room() for watcher in watchers])))
+        self.size_max = max(1, min(BYTES_PER_BATCH, max([watcher.stream.capacity() for watcher in watchers])))
         self.events: list[Event] = []
         self.revision_count = 0
         self.size = 0
@@ -216,7 +216,7 @@ class _Reading:
                     self._send_cost += (end - start) // _JOINED_PER_EVENT
                 if start < end:
                     self._send_cost += _SEND_COST + audience.size // BYTES_PER_EVENT
-                hub.caught_up(watcher, batch, audience.size, stop)
+                hub.send_missed_events(watcher, batch, audience.size, stop)
             if self._large_revision and watcher.min_revision == self._large_revision and watcher.state == UNSYNCED:
                 hub.wait_for_large(watcher)
 

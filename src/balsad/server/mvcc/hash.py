@@ -128,9 +128,9 @@ class HashJob:
         assert start is not None
         # All sub revisions, tombstones too, come before the next main revision.
         end = revision_key(self._revision + 1, 0)
-        stretches, following = store.backend.stretches_between(KEY_BUCKET, start, end, self._step_bytes)
+        batches, following = store.backend.batches_between(KEY_BUCKET, start, end, self._step_bytes)
         scanned = 0
-        for rows, at, key_sizes, value_sizes in stretches:
+        for rows, at, key_sizes, value_sizes in batches:
             scanned += self._add(rows, at, key_sizes, value_sizes)
         if scanned > STEP_ROWS:
             self._step_bytes = max(self._step_bytes // 2, STEP_BYTES_MIN)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Protocol
 
 from balsad.server.storage.bolt.runs import LeafRun as Run
-from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.bolt.tree import ItemBatch
 from balsad.server.storage.buckets import NamedBuckets
 
 
@@ -19,15 +19,15 @@ class StoreBackend(NamedBuckets, Protocol):
         It is called now, and again whenever a commit makes a new dict.
         """
 
-    def stretches(self, bucket: bytes) -> Iterator[Stretch]:
+    def batches(self, bucket: bytes) -> Iterator[ItemBatch]:
         """All rows of a bucket. There must be no write meanwhile."""
 
     def runs(self, bucket: bytes, key_size: int) -> Iterator[Run] | None:
         """All rows of a bucket, in large pieces; None if the backend cannot do this."""
 
-    def stretches_between(
+    def batches_between(
         self, bucket: bytes, start: bytes, end: bytes, page_bytes: int
-    ) -> tuple[list[Stretch], bytes | None]:
+    ) -> tuple[list[ItemBatch], bytes | None]:
         """The next rows with `start` <= key < `end`, about `page_bytes` of them, and the start of the next piece."""
 
 

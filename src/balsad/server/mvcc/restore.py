@@ -36,7 +36,7 @@ from balsad.server.mvcc.revision import (
 )
 from balsad.server.mvcc.row_heads import rows_without_values
 from balsad.server.storage.bolt.runs import LargeLeaves
-from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.bolt.tree import ItemBatch
 from balsad.server.storage.errors import StorageError
 
 KEY_TAG: Final = 0x0A
@@ -107,7 +107,7 @@ class RestoreJob:
         self._backend = backend
         self._leases = leases
         self._lease_by_key: dict[bytes, int] = {}
-        self._stretches: Iterator[Stretch] | None = self._rows(in_one_piece)
+        self._batches: Iterator[ItemBatch] | None = self._rows(in_one_piece)
         self._main: Any = -1
         self._live: MergeSort[bytes] | None = None
         self._dead: MergeSort[bytes] | None = None
@@ -120,9 +120,9 @@ class RestoreJob:
 
     def step(self, count: int) -> bool:
         """Process about `count` rows or keys; returns whether all is done. Raises: StorageError for a broken row."""
-        if self._stretches is not None:
+        if self._batches is not None:
             if self._index_rows(count):
-                self._stretches = None
+                self._batches = None
                 self._hanging = iter(self._lease_by_key.items())
                 if count > len(self.index.live) + len(self.index.dead):
                     self.index.restored()
@@ -134,12 +134,12 @@ class RestoreJob:
         live, dead = self._live, self._dead
         if live is not None:
             if live.step(count):
-                self.index.live_sorted.take_stretches(live.stretches)
+                self.index.live_sorted.take_chunks(live.chunks)
                 self._live = None
             return False
         if dead is not None:
             if dead.step(count):
-                self.index.dead_sorted.take_stretches(dead.stretches)
+                self.index.dead_sorted.take_chunks(dead.chunks)
                 self._dead = None
             return False
         return self._attach(count)
@@ -159,8 +159,8 @@ class RestoreJob:
 
     def _index_rows(self, count: int) -> bool:
         """Index the next rows of the `key` bucket, `count` or some more; returns whether all are done."""
-        stretches = self._stretches
-        assert stretches is not None
+        batches = self._batches
+        assert batches is not None
         index = self.index
         # `Any`, because metas are compared by identity below, and share the int object of their transaction. mypyc
         # would copy objects of a known type.
@@ -178,7 +178,7 @@ class RestoreJob:
         rows = b""
         at = row = end = 0
         try:
-            for rows, at, key_sizes, value_sizes in stretches:
+            for rows, at, key_sizes, value_sizes in batches:
                 end = at
                 for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
                     # The places of the row, its key and its KeyValue.
@@ -254,7 +254,7 @@ class RestoreJob:
         self.newest = max(main, self.newest)
         return ended
 
-    def _rows(self, in_one_piece: bool) -> Iterator[Stretch]:
+    def _rows(self, in_one_piece: bool) -> Iterator[ItemBatch]:
         """The rows that must be read one by one: those in pieces with other rows than first puts.
 
         With leases, or in slices, these are all rows. Reading by runs saves the search for free pages a second pass
@@ -263,7 +263,7 @@ class RestoreJob:
         takes_first_puts = in_one_piece and not len(self._leases)
         runs = self._backend.runs(KEY_BUCKET, ROW_KEY_SIZE if takes_first_puts else 0)
         if runs is None:
-            yield from self._backend.stretches(KEY_BUCKET)
+            yield from self._backend.batches(KEY_BUCKET)
             return
         live: dict[bytes, Any] = self.index.live
         for run in runs:
@@ -273,7 +273,7 @@ class RestoreJob:
             elif isinstance(run, LargeLeaves):
                 yield rows_without_values(run)
             else:
-                yield from run.stretches()
+                yield from run.batches()
 
 
 def _stored_revision(backend: StoreBackend, name: bytes) -> int:

@@ -14,14 +14,14 @@ from balsad.base.wire import WireError
 from balsad.server.env.protocols import Mapping
 from balsad.server.mvcc.key_value import after_key, value_bounds
 from balsad.server.storage.bolt.runs import LargeLeaves
-from balsad.server.storage.bolt.tree import Stretch
+from balsad.server.storage.bolt.tree import ItemBatch
 
 _HEAD_BYTES: Final = 256
 _NUMBERS_BYTES_MAX: Final = 4 * 11
 """Between key and value there are four tags, each with a varint."""
 
 
-def rows_without_values(leaves: LargeLeaves) -> Stretch:
+def rows_without_values(leaves: LargeLeaves) -> ItemBatch:
     mapping = leaves.mapping
     parts: list[bytes] = []
     sizes: list[int] = []

@@ -41,14 +41,14 @@ class SortedKeys:
 
     def reset(self, keys: Iterable[bytes]) -> None:
         """Replace the content by these keys."""
-        self.take_stretches(_cut(sorted(keys)))
+        self.take_chunks(_cut(sorted(keys)))
 
-    def take_stretches(self, stretches: list[list[bytes]]) -> None:
+    def take_chunks(self, chunks: list[list[bytes]]) -> None:
         """Replace the content by the keys of these lists, which are sorted, not empty, and in order."""
         self._fresh = []
-        self._lists = stretches
-        self._maxes = [chunk[-1] for chunk in stretches]
-        self._count = sum(map(len, stretches))
+        self._lists = chunks
+        self._maxes = [chunk[-1] for chunk in chunks]
+        self._count = sum(map(len, chunks))
 
     def shed(self, count: int) -> int:
         """Free about `count` keys of a set that is no longer used; returns their number."""

@@ -1,23 +1,24 @@
-"""Watchers: sending of events, and the treatment of clients that cannot keep up.
+"""`WatchHub` sends each write's events to its watchers, and lets slow clients catch up without using much memory.
 
-                 watch(start in the past)
-                          |
-                          v       caught up
-    watch(now or later)  UNSYNCED ----------> SYNCED --- gets the events of each write
-             |            ^   |                 |  ^
-             |            |   | its sink        |  |  its sink is full
-             |   the held |   | is full         v  |  (or its stream is blocked already: UNSYNCED)
-             |   batch    |   +-------------> VICTIM
-             |   went out +----------------------+
-             +--------------------------------> SYNCED
+A watcher belongs to a stream, which is one client's connection. The stream's sink is the callback that sends a batch of
+events; it returns False if the client has too much unread data. Each watcher is in one of these states:
 
-A synced or unsynced watcher whose next revision is large is WAITING until `large_revision` has sent it. A compaction
-cancels the watchers behind it, except those for which `watch_retention` makes it wait.
+    State      Meaning                                                 Next state
+    SYNCED     `notify` sends it each write at once                    VICTIM if the sink refuses a batch;
+                                                                       UNSYNCED if its stream is already blocked
+    UNSYNCED   it is behind; `sync_step` reads its events from the     SYNCED once it has caught up;
+               store, whenever the sink has capacity                   VICTIM if the sink refuses a batch
+    VICTIM     its stream holds the refused batch for `retry`          SYNCED or UNSYNCED once the batch is sent
+    WAITING    its next revision has too many events for one           SYNCED or UNSYNCED once `large_step` has
+               event-loop iteration; `large_revision` encodes them     sent that revision
+    GONE       canceled
 
-A full sink blocks its stream. The batch that it refused is kept with the stream, if all kept batches together are
-small. All other watchers of a blocked stream only keep the revision at which to continue, and read the events from the
-file again. So a client that does not read costs at most one batch, however much it watches. An unsynced watcher's
-events are read only if its sink has capacity.
+A new watcher is SYNCED, or UNSYNCED if it starts in the past. SYNCED and UNSYNCED watchers can become WAITING. A
+compaction cancels the watchers behind it, except those for which `watch_retention` delays it.
+
+A refused batch blocks the whole stream. The stream holds that one batch, up to HELD_BYTES_MAX for all streams together.
+Its other watchers only record the revision at which to continue. So a client that does not read costs at most one
+batch, however much it watches.
 
 Source: etcd server/mvcc watchable_store.go, watcher.go and watcher_group.go.
 """
@@ -49,7 +50,8 @@ _LARGE_IN_PROGRESS_MAX: Final = 4
 
 HELD_BYTES_MAX: Final = 32 << 20
 """Limit for all kept batches together; others are read again."""
-ROOMY: Final = 1 << 60
+UNLIMITED_BYTES: Final = 1 << 60
+"""The capacity of a sink that reports none."""
 
 
 class WatchHub:
@@ -62,16 +64,16 @@ class WatchHub:
         self.stream_count = 0
         self.watcher_count = 0
         self.event_count = 0
-        # Streams with unsynced watchers, in the order in which they are served; a pass moves those it served to the
-        # end.
-        self._behind: dict[WatchStream, None] = {}
-        self._blocked: dict[WatchStream, None] = {}
+        # The dictionaries are ordered sets. `sync_step` serves these streams round-robin; none of them is blocked.
+        self._unsynced_streams: dict[WatchStream, None] = {}
+        self._blocked_streams: dict[WatchStream, None] = {}
         self.held_bytes = 0
         self._catch_up = CatchUp(store)
         self.events_at_once = EVENTS_AT_ONCE
-        self._large: dict[int, LargeRevision] = {}
+        # The large revisions that are being sent, by revision.
+        self._large_revisions: dict[int, LargeRevision] = {}
         self._large_steps = 0
-        # Kept while watchers are behind: those whose stream was full reuse what it has encoded.
+        # The last finished one, retained while watchers are behind, so that they reuse its encoded events.
         self._last_large: LargeRevision | None = None
 
     @property
@@ -82,32 +84,32 @@ class WatchHub:
     @property
     def pending_count(self) -> int:
         """The number of events kept for clients whose sink is full."""
-        return sum([len(stream.held[1].events) for stream in self._blocked if stream.held is not None])
+        return sum([len(stream.held[1].events) for stream in self._blocked_streams if stream.held is not None])
 
     @property
     def wants_sync(self) -> bool:
         """Whether sync_step has something to do."""
-        return bool(self._behind) or bool(self._large)
+        return bool(self._unsynced_streams) or bool(self._large_revisions)
 
     @property
     def wants_large_step(self) -> bool:
-        return bool(self._large)
+        return bool(self._large_revisions)
 
     @property
     def wants_retry(self) -> bool:
         """Whether retry_victims has something to do."""
-        return bool(self._blocked)
+        return bool(self._blocked_streams)
 
     def open(
         self,
         sink: Sink,
-        room: FreeBytes = lambda: ROOMY,
+        capacity: FreeBytes = lambda: UNLIMITED_BYTES,
         takes_encoded: bool = False,
         unread: Callable[[], int] | None = None,
     ) -> WatchStream:
         """Open a stream, whose watchers share one sink.
 
-        `room` returns the number of bytes of past events that the sink would accept now; with 0 it is asked again
+        `capacity` returns the number of bytes of past events that the sink would accept now; with 0 it is asked again
         later. A single revision is always sent whole, even if it is larger.
 
         The sink is called with (watch_id, batch) and returns whether it accepts the batch. It
@@ -116,7 +118,9 @@ class WatchHub:
         `unread` returns the number of bytes that wait for the client. Without it, a full sink counts as stalled.
         """
         self.stream_count += 1
-        return WatchStream(self, sink, room, takes_encoded, unread)
+        return WatchStream(self, sink, capacity, takes_encoded, unread)
+
+    # New writes.
 
     def notify(self, events: list[Event], revision: int) -> None:
         """Send all events of a finished write, in order, to the synced watchers."""
@@ -124,7 +128,7 @@ class WatchHub:
             event = events[0]
             shared: WatchBatch | None = None
             for watcher in self.synced.watching(event.key):
-                if revision < watcher.min_revision or (watcher.no_delete if event.is_delete else watcher.no_put):
+                if revision < watcher.min_revision or _is_filtered_out(event, watcher):
                     continue
                 if shared is None:
                     shared = WatchBatch(revision, events)
@@ -141,27 +145,26 @@ class WatchHub:
 
     def _make_batches(self, events: list[Event], revision: int) -> list[tuple[Watcher, WatchBatch]] | None:
         """The batch of each synced watcher; equal watchers share one. None if the revision turns out to be large."""
+        # The cost is counted in units of encoding one event. A group has the watchers of one range.
         cost = 0
         by_range: dict[int, tuple[dict[Watcher, None], list[Event]]] = {}
         for event in events:
-            for together in self.synced.sets_watching(event.key):
-                in_range = by_range.setdefault(id(together), (together, []))[1]
+            for group in self.synced.sets_watching(event.key):
+                in_range = by_range.setdefault(id(group), (group, []))[1]
                 in_range.append(event)
                 cost += 1
                 if len(in_range) > _EVENTS_PER_SEND:
-                    cost += len(together) // _SHARED_PER_EVENT
+                    cost += len(group) // _SHARED_PER_EVENT
             if cost > self.events_at_once:
                 return None
         batches: list[tuple[Watcher, WatchBatch]] = []
-        for together, in_range in by_range.values():
+        for group, in_range in by_range.values():
             by_options: dict[int, WatchBatch] = {}
-            for watcher in together:
+            for watcher in group:
                 options = watcher.options
                 batch = by_options.get(options)
                 if batch is None:
-                    wanted = [
-                        event for event in in_range if not (watcher.no_delete if event.is_delete else watcher.no_put)
-                    ]
+                    wanted = [event for event in in_range if not _is_filtered_out(event, watcher)]
                     batch = by_options[options] = WatchBatch(revision, wanted)
                     if watcher.wants_previous:
                         for event in wanted:
@@ -171,6 +174,8 @@ class WatchHub:
                 if batch.events and revision >= watcher.min_revision:
                     batches.append((watcher, batch))
         return batches
+
+    # Large revisions.
 
     def notify_large(self, keys: SortedKeys, revision: int) -> None:
         """Like `notify`, for a large revision that has changed these keys: `large_step` sends its events."""
@@ -187,27 +192,27 @@ class WatchHub:
             self._leave_unsynced(watcher)
         watcher.state = WAITING
         revision = watcher.min_revision
-        job = self._large.get(revision)
+        job = self._large_revisions.get(revision)
         if job is None:
             job = self._last_large
             if job is None or job.revision != revision or job.oldest_read < self.retention.oldest_revision:
                 job = LargeRevision(self, self._store, revision)
-            self._large[revision] = job
+            self._large_revisions[revision] = job
         job.add(watcher)
 
     def large_step(self) -> None:
         """Do one slice of a large revision. The oldest few alternate, so that a huge one does not delay all others."""
-        jobs = list(self._large.values())[:_LARGE_IN_PROGRESS_MAX]
+        jobs = list(self._large_revisions.values())[:_LARGE_IN_PROGRESS_MAX]
         if jobs:
             self._large_steps += 1
             job = jobs[self._large_steps % len(jobs)]
             if job.step(self.events_at_once // 2):
-                del self._large[job.revision]
+                del self._large_revisions[job.revision]
                 self._last_large = job if self.slow_count else None
 
     def reads_before(self, revision: int) -> bool:
         """Whether a large revision still needs what a compaction at `revision` would delete."""
-        return any(job.oldest_read < revision for job in self._large.values())
+        return any(job.oldest_read < revision for job in self._large_revisions.values())
 
     def tick(self) -> None:
         """Call this every `watch_retention.TICK_S` while there are lagging watchers."""
@@ -215,7 +220,7 @@ class WatchHub:
 
     def keeps_waiting(self, watcher: Watcher) -> bool:
         """Whether a watcher is WAITING, and its sink has space. Without space it becomes unsynced."""
-        if watcher.state == WAITING and (watcher.stream.is_blocked or watcher.stream.room() <= 0):
+        if watcher.state == WAITING and (watcher.stream.is_blocked or watcher.stream.capacity() <= 0):
             self._block(watcher.stream)
             self._make_unsynced(watcher)
         return watcher.state == WAITING
@@ -227,7 +232,7 @@ class WatchHub:
             batch = batch.decoded(watcher.min_revision)
         is_taken = not count or (not stream.is_blocked and stream.sink(watcher.id, batch))
         if watcher.state != WAITING:
-            return False  # The budget has closed its connection.
+            return False  # The sink has exceeded the memory budget, which closed its connection.
         if is_taken:
             self.event_count += count
             watcher.min_revision += 1
@@ -238,6 +243,8 @@ class WatchHub:
         else:
             self._make_unsynced(watcher)
         return is_taken
+
+    # Slow clients.
 
     def sync_step(self) -> bool:
         """Send unsynced watchers a bounded batch; returns whether there is more to do at once."""
@@ -252,7 +259,7 @@ class WatchHub:
                     self._end_compacted(watcher, store.compact_revision)
                 elif watcher.min_revision > store.current_revision:
                     self._make_synced(watcher)
-                elif watcher.stream.room() <= 0:
+                elif watcher.stream.capacity() <= 0:
                     self._block(watcher.stream)
                 else:
                     ready.append(watcher)
@@ -264,17 +271,18 @@ class WatchHub:
 
     def retry_victims(self) -> bool:
         """Offer every blocked stream its kept batch again; returns whether one accepted it."""
-        moved = False
-        for stream in list(self._blocked):
-            moved = self.retry(stream) or moved
-        return moved
+        has_progressed = False
+        for stream in list(self._blocked_streams):
+            has_progressed = self.retry(stream) or has_progressed
+        return has_progressed
 
     def retry(self, stream: WatchStream) -> bool:
+        """Unblock a stream if its sink has capacity and accepts the held batch; returns whether it did."""
         if not stream.is_blocked or stream.is_offering:
             return False
         held = stream.held
         if held is None:
-            if stream.room() <= 0:
+            if stream.capacity() <= 0:
                 return False
             self._unblock(stream)
             return True
@@ -301,6 +309,8 @@ class WatchHub:
             self._make_unsynced(watcher)
         return True
 
+    # For the store and the streams.
+
     def restart(self) -> None:
         """Prepare a replacement of the store's content: all watchers will continue after the last event they got."""
         next_revision = self._store.current_revision + 1
@@ -308,10 +318,10 @@ class WatchHub:
             watcher.min_revision = max(watcher.min_revision, next_revision)
             self._fall_behind(watcher)
             self._make_unsynced(watcher)
-        for job in self._large.values():
+        for job in self._large_revisions.values():
             for watcher in job.abandon():
                 self._make_unsynced(watcher)
-        self._large.clear()
+        self._large_revisions.clear()
         self._last_large = None
 
     def add(self, watcher: Watcher) -> None:
@@ -347,7 +357,7 @@ class WatchHub:
         if stream.is_blocked:
             self._unblock(stream)
 
-    def caught_up(self, watcher: Watcher, batch: WatchBatch, size: int, min_revision: int) -> bool:
+    def send_missed_events(self, watcher: Watcher, batch: WatchBatch, size: int, min_revision: int) -> bool:
         """Send an unsynced watcher its missed events before `min_revision`, or as many as it has space for.
 
         `size` is at least that of their KeyValues. Returns False if its sink is full.
@@ -355,11 +365,11 @@ class WatchHub:
         events = batch.events
         current = self._store.current_revision
         if events:
-            capacity = watcher.stream.room()
+            capacity = watcher.stream.capacity()
             if capacity <= 0:
                 self._block(watcher.stream)
                 return False
-            taken = len(events) if size <= capacity else _fitting(events, capacity)
+            taken = len(events) if size <= capacity else _count_fitting(events, capacity)
             if taken < len(events):
                 min_revision = events[taken].mod_revision
                 events = events[:taken]
@@ -372,17 +382,20 @@ class WatchHub:
                 return False
             self.event_count += len(events)
         if watcher.state != UNSYNCED:
-            return False  # The budget has closed its connection.
+            return False  # The sink has exceeded the memory budget, which closed its connection.
         if min_revision > current:
             self._make_synced(watcher)
         else:
             # To the end of the queue, behind those that the pass has not served.
             self._leave_unsynced(watcher)
-            self._behind.pop(watcher.stream, None)
+            self._unsynced_streams.pop(watcher.stream, None)
             self._make_unsynced(watcher)
         return True
 
+    # Changes of state.
+
     def _send_batch(self, watcher: Watcher, batch: WatchBatch, revision: int) -> None:
+        """Send a synced watcher the events of a new revision."""
         stream = watcher.stream
         if stream.is_blocked:
             watcher.min_revision = revision
@@ -397,6 +410,7 @@ class WatchHub:
             self._hold(watcher, batch)
 
     def _end_compacted(self, watcher: Watcher, compact_revision: int) -> None:
+        """Notify an unsynced watcher that its events were compacted, and remove it."""
         stream = watcher.stream
         self.retention.lagging.pop(watcher, None)
         batch = WatchBatch(0, [], compact_revision)
@@ -410,7 +424,7 @@ class WatchHub:
     def _hold(self, watcher: Watcher, batch: WatchBatch) -> None:
         """Keep a refused batch, or only the revision at which to continue. The watcher is in no group then."""
         stream = watcher.stream
-        size = _size(batch)
+        size = _batch_bytes(batch)
         self._block(stream)
         if size and self.held_bytes + size > HELD_BYTES_MAX:
             watcher.min_revision = batch.events[0].mod_revision
@@ -422,17 +436,17 @@ class WatchHub:
 
     def _block(self, stream: WatchStream) -> None:
         stream.is_blocked = True
-        self._blocked[stream] = None
-        self._behind.pop(stream, None)
+        self._blocked_streams[stream] = None
+        self._unsynced_streams.pop(stream, None)
 
     def _unblock(self, stream: WatchStream) -> None:
         if stream.held is not None:
-            self.held_bytes -= _size(stream.held[1])
+            self.held_bytes -= _batch_bytes(stream.held[1])
             stream.held = None
         stream.is_blocked = False
-        del self._blocked[stream]
+        del self._blocked_streams[stream]
         if stream.unsynced:
-            self._behind[stream] = None
+            self._unsynced_streams[stream] = None
 
     def _make_synced(self, watcher: Watcher) -> None:
         if watcher in watcher.stream.unsynced:
@@ -443,6 +457,7 @@ class WatchHub:
         self.retention.lagging.pop(watcher, None)
 
     def _fall_behind(self, watcher: Watcher) -> None:
+        """Remove a watcher from the synced group. The caller sets its new state."""
         self.synced.remove(watcher)
         self.retention.lagging[watcher] = 0
 
@@ -451,24 +466,24 @@ class WatchHub:
         watcher.state = UNSYNCED
         stream.unsynced[watcher] = None
         if not stream.is_blocked:
-            self._behind[stream] = None
+            self._unsynced_streams[stream] = None
 
     def _leave_unsynced(self, watcher: Watcher) -> None:
         stream = watcher.stream
         del stream.unsynced[watcher]
         if not stream.unsynced:
-            self._behind.pop(stream, None)
+            self._unsynced_streams.pop(stream, None)
 
     def _choose(self) -> list[Watcher]:
         """Choose the watchers for a pass, and move them and their streams to the end of the queue."""
         chosen: list[Watcher] = []
-        for stream in list(self._behind):
+        for stream in list(self._unsynced_streams):
             for watcher in stream.unsynced:
                 chosen.append(watcher)
                 if len(chosen) == WATCHERS_PER_PASS:
                     break
-            del self._behind[stream]
-            self._behind[stream] = None
+            del self._unsynced_streams[stream]
+            self._unsynced_streams[stream] = None
             if len(chosen) == WATCHERS_PER_PASS:
                 break
         for watcher in chosen:
@@ -478,11 +493,15 @@ class WatchHub:
         return chosen
 
 
-def _size(batch: WatchBatch) -> int:
+def _is_filtered_out(event: Event, watcher: Watcher) -> bool:
+    return watcher.no_delete if event.is_delete else watcher.no_put
+
+
+def _batch_bytes(batch: WatchBatch) -> int:
     return sum([len(event.kv) for event in batch.events])
 
 
-def _fitting(events: list[Event], capacity: int) -> int:
+def _count_fitting(events: list[Event], capacity: int) -> int:
     """The number of events, in whole revisions, that fit into `capacity` bytes; the first revision always fits."""
     fitting = size = 0
     for at, event in enumerate(events):

@@ -34,7 +34,7 @@ def _discard(watch_id: int, batch: WatchBatch) -> bool:
     return True
 
 
-def _no_room() -> int:
+def _no_capacity() -> int:
     return 0
 
 
@@ -45,11 +45,11 @@ class WatchStream:
         "_closed",
         "_hub",
         "_next_id",
+        "capacity",
         "compacted_ids",
         "held",
         "is_blocked",
         "is_offering",
-        "room",
         "sink",
         "takes_encoded",
         "unread",
@@ -61,7 +61,7 @@ class WatchStream:
         self,
         hub: WatchHub,
         sink: Sink,
-        room: FreeBytes,
+        capacity: FreeBytes,
         takes_encoded: bool = False,
         unread: Callable[[], int] | None = None,
     ) -> None:
@@ -70,7 +70,7 @@ class WatchStream:
         self._next_id = 0
         self._closed = False
         self.sink = sink
-        self.room = room
+        self.capacity = capacity
         # With these, `watch_retention` distinguishes a prompt reader from a slow one.
         self.unread = unread
         self.watchers: dict[int, Watcher] = {}
@@ -158,7 +158,7 @@ class WatchStream:
             self._hub.leave(self)
             # The sink refers to its stream, and the held batch to a watcher: reference cycles.
             self.sink = _discard
-            self.room = _no_room
+            self.capacity = _no_capacity
             self.unread = None
             self.held = None
 

@@ -200,7 +200,7 @@ class WriteTxn:
             pass
         if self._sort is not None:
             changed = SortedKeys()
-            changed.take_stretches(self._sort.stretches)
+            changed.take_chunks(self._sort.chunks)
             store.watchers.notify_large(changed, main)
         else:
             events: list[Event] = [

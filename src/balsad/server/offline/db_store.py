@@ -20,7 +20,7 @@ from balsad.server.offline.db_file import open_view
 from balsad.server.offline.errors import OpsError
 from balsad.server.storage import schema
 from balsad.server.storage.bolt.runs import LeafRun, leaf_runs
-from balsad.server.storage.bolt.tree import Stretch, View
+from balsad.server.storage.bolt.tree import ItemBatch, View
 
 
 @contextmanager
@@ -87,12 +87,12 @@ class FileBuckets:
             return None
         return leaf_runs(self._view, bucket, key_size, lambda count, offset: mapping[offset : offset + count])
 
-    def stretches(self, bucket: bytes) -> Iterator[Stretch]:
-        return self._view.stretches(bucket) if bucket in self._view.buckets else iter(())
+    def batches(self, bucket: bytes) -> Iterator[ItemBatch]:
+        return self._view.batches(bucket) if bucket in self._view.buckets else iter(())
 
-    def stretches_between(
+    def batches_between(
         self, bucket: bytes, start: bytes, end: bytes, page_bytes: int
-    ) -> tuple[list[Stretch], bytes | None]:
+    ) -> tuple[list[ItemBatch], bytes | None]:
         if bucket not in self._view.buckets:
             return [], None
-        return self._view.stretches_between(bucket, start, end, page_bytes)
+        return self._view.batches_between(bucket, start, end, page_bytes)

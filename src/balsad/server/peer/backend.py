@@ -20,8 +20,8 @@ class RaftBackend(Protocol):
         Raises: RequestError if this member has stopped.
         """
 
-    def on_snapshot(self, message: Message, answered: Callable[[str], None]) -> None:
-        """Process a MsgSnap whose database was received; `answered` gets "" when raft has it, or the reason why not."""
+    def on_snapshot(self, message: Message, on_response: Callable[[str], None]) -> None:
+        """Process a MsgSnap whose database was received; `on_response` gets "" when raft has it, or else the reason."""
 
     def on_unreachable(self, member_id: int) -> None:
         """A message to this member was lost."""

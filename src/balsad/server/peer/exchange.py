@@ -11,7 +11,7 @@ from typing import Final
 
 from balsad.base.go.json import quote
 from balsad.server.transport.http import BodyReader, HttpRequest
-from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.http1_response import Http1Response
 
 Handler = Callable[[HttpRequest, "PeerResponder"], None]
 """Responds to a request with its whole body, at once or later."""
@@ -33,7 +33,7 @@ class Route:
 class OutgoingStream:
     """An endless response: each write is sent immediately as a chunk."""
 
-    def __init__(self, response: Http1Answer) -> None:
+    def __init__(self, response: Http1Response) -> None:
         self._responder = response
         self._connection = response.connection
         self.on_lost: Callable[[str], None] | None = None
@@ -81,7 +81,7 @@ class PeerResponder:
 
     __slots__ = ("_responder", "headers")
 
-    def __init__(self, response: Http1Answer) -> None:
+    def __init__(self, response: Http1Response) -> None:
         self._responder = response
         self.headers: dict[str, str] = {}
         """Headers of every response."""

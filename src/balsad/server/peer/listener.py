@@ -15,7 +15,7 @@ from balsad.server.observe.logs import get_logger
 from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.transport.accepter import host_text
 from balsad.server.transport.http import BodyReader, HttpRequest, HttpResponder
-from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.http1_response import Http1Response
 from balsad.server.transport.limits import Limits
 from balsad.server.transport.listener import FirstBytes, Listener
 from balsad.server.transport.rpc_server import RpcServer
@@ -109,13 +109,13 @@ class PeerListener:
         self._tasks.stop()
         await self._tasks.wait()
 
-    def _begin(self, request: HttpRequest, responder: Http1Answer) -> BodyReader | int | None:
+    def _begin(self, request: HttpRequest, responder: Http1Response) -> BodyReader | int | None:
         route = self._route(request)
         return route.body_bytes_max if route.begin is None else route.begin(request, PeerResponder(responder))
 
     def _respond(self, request: HttpRequest, responder: HttpResponder) -> None:
         handler = self._route(request).handler
-        assert handler is not None and isinstance(responder, Http1Answer)
+        assert handler is not None and isinstance(responder, Http1Response)
         handler(request, PeerResponder(responder))
 
     def check_certificate(self, transport: asyncio.Transport) -> None:

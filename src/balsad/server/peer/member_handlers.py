@@ -51,7 +51,7 @@ NOT_PRIMARY: Final = "not a primary lessor"
 """The text between members for a lease without a leader; clients get another one."""
 
 
-class MemberPages:
+class MemberHandlers:
     """The handlers beside /raft."""
 
     def __init__(self, transport: PeerTransport, backend: PeerBackend) -> None:

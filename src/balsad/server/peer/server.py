@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from balsad.server.peer.exchange import PeerResponder, Route
 from balsad.server.peer.listener import PeerListener
-from balsad.server.peer.member_handlers import MemberPages
+from balsad.server.peer.member_handlers import MemberHandlers
 from balsad.server.peer.raft_handlers import RaftHandlers
 from balsad.server.transport.http import HttpRequest
 from balsad.server.transport.path_table import PathTable
@@ -40,7 +40,8 @@ def peer_server(
     """
     table: PathTable[Route] = PathTable()
     handlers = (
-        RaftHandlers(transport, disk=disk, snapshotter=snapshotter).routes() | MemberPages(transport, backend).routes()
+        RaftHandlers(transport, disk=disk, snapshotter=snapshotter).routes()
+        | MemberHandlers(transport, backend).routes()
     )
     for path, route in handlers.items():
         table.add(path, route)

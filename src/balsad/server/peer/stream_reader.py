@@ -25,7 +25,7 @@ from balsad.server.peer.identity_headers import (
 from balsad.server.peer.link import MSGAPP, StreamKind
 from balsad.server.raft.messages import Message
 from balsad.server.transport.http1_client import DialError, go_error, keep_alive, request_head
-from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import MalformedResponseError, ResponseReader
 
 if TYPE_CHECKING:
     from balsad.server.config.urls import Url
@@ -63,13 +63,13 @@ class _Incoming(asyncio.Protocol):
         self._decoder = decoder
         self._deliver = deliver
         self._transport: Any = None
-        self._response_reader = AnswerReader()
+        self._response_reader = ResponseReader()
         self._refusal = b""
         self._is_open = False
         self._is_closed = False
-        self._heard_at = 0.0
+        self._received_at = 0.0
         self._timer: asyncio.TimerHandle | None = None
-        self.opened: asyncio.Future[AnswerReader | str] = loop.create_future()
+        self.opened: asyncio.Future[ResponseReader | str] = loop.create_future()
         """The response's head, or the reason why there is none."""
         self.ended: asyncio.Future[str] = loop.create_future()
         """The reason of the end; empty for a normal one."""
@@ -86,14 +86,14 @@ class _Incoming(asyncio.Protocol):
             self.close(str(error))
             return
         keep_alive(transport)
-        self._heard_at = self._loop.time()
+        self._received_at = self._loop.time()
         self._timer = self._loop.call_later(self._timeout_s, self._check_silence)
         self._transport.write(self._request)
 
     def data_received(self, data: bytes) -> None:
         if self._is_closed:
             return
-        self._heard_at = self._loop.time()
+        self._received_at = self._loop.time()
         try:
             body = self._response_reader.feed(data)
             if not self._is_open:
@@ -104,13 +104,13 @@ class _Incoming(asyncio.Protocol):
                     self._deliver(messages, len(body))
             if self._response_reader.is_complete:
                 self.close("")
-        except (BrokenAnswerError, FrameError) as error:
+        except (MalformedResponseError, FrameError) as error:
             self.close(str(error))
 
     def eof_received(self) -> bool:
         try:
             self._response_reader.feed_eof()
-        except BrokenAnswerError as error:
+        except MalformedResponseError as error:
             self.close(str(error))
         return False
 
@@ -145,12 +145,12 @@ class _Incoming(asyncio.Protocol):
             self._resolve_opened(response_reader)
         return b""
 
-    def _resolve_opened(self, response_reader: AnswerReader) -> None:
+    def _resolve_opened(self, response_reader: ResponseReader) -> None:
         if not self.opened.done():
             self.opened.set_result(response_reader)
 
     def _check_silence(self) -> None:
-        left = self._heard_at + self._timeout_s - self._loop.time()
+        left = self._received_at + self._timeout_s - self._loop.time()
         if left <= 0:
             self.close("read: i/o timeout")
         else:
@@ -238,7 +238,7 @@ class StreamReader:
         log.info("established TCP streaming connection with remote peer", extra=self._fields)
         return incoming
 
-    def _check_response(self, response_reader: AnswerReader, text: str) -> None:
+    def _check_response(self, response_reader: ResponseReader, text: str) -> None:
         """Check that the stream is open. Raises: StreamRefusedError."""
         try:
             if not speaks_streams(response_reader.headers):

@@ -26,10 +26,14 @@ if TYPE_CHECKING:
     from balsad.server.observe.metrics import Metrics
     from balsad.server.proxy.watch import WatchStream
 
+# The flags of a WatchResponse, encoded.
+CREATED: Final = b"\x18\x01"
+CANCELED: Final = b"\x20\x01"
+
 RECEIVERS_MOVED_MAX: Final = 5
 """A broadcast with this many watchers or more keeps its own watch."""
 
-Place = tuple[bytes, bytes, bytes]
+WatchedRange = tuple[bytes, bytes, bytes]
 """Token, key and end."""
 
 
@@ -38,16 +42,16 @@ class Watcher:
 
     def __init__(
         self,
-        outlet: WatchStream,
-        place: Place,
+        stream: WatchStream,
+        watched_range: WatchedRange,
         watch_id: int,
         request: rpc_pb2.WatchCreateRequest,
-        present: rpc_pb2.ResponseHeader,
+        request_header: rpc_pb2.ResponseHeader,
     ) -> None:
-        self.outlet = outlet
-        self.present = present
+        self.stream = stream
+        self.request_header = request_header
         """The header of the member's response when the watch was requested."""
-        self.place = place
+        self.watched_range = watched_range
         self.id = watch_id
         self.next_revision = request.start_revision
         """The first revision whose events were not sent to it; 0 until the present revision is known."""
@@ -55,7 +59,7 @@ class Watcher:
         self.wants_prev_kv = request.prev_kv
         self.hides_puts = rpc_pb2.WatchCreateRequest.NOPUT in request.filters
         self.hides_deletes = rpc_pb2.WatchCreateRequest.NODELETE in request.filters
-        self.is_told = False
+        self.is_confirmed = False
         """Whether the client has been sent the "created" response."""
         self.last_header = b""
         self.broadcast: Broadcast | None = None
@@ -64,10 +68,10 @@ class Watcher:
     def takes_all(self) -> bool:
         return not (self.hides_puts or self.hides_deletes)
 
-    def tell(self, header: bytes, rest: bytes) -> None:
+    def respond(self, header: bytes, rest: bytes) -> None:
         """Send a response: header, watch id, and what follows it."""
         self.last_header = header
-        self.outlet.send(bytes_field(1, header) + (b"\x10" + varint(self.id) if self.id else b"") + rest)
+        self.stream.send(bytes_field(1, header) + (b"\x10" + varint(self.id) if self.id else b"") + rest)
 
 
 class _SharedResponse:
@@ -94,10 +98,10 @@ class _SharedResponse:
 class Broadcast:
     """A watch at a member and the watchers it serves."""
 
-    def __init__(self, ranges: Ranges, place: Place, revision: int) -> None:
+    def __init__(self, ranges: Ranges, watched_range: WatchedRange, revision: int) -> None:
         self._ranges = ranges
-        self.place = place
-        key, end = ranges.inside(place)
+        self.watched_range = watched_range
+        key, end = ranges.inside(watched_range)
         self.watch = MemberWatch(key, end, revision, self._on_response, self._advance_to)
         self.receivers: dict[Watcher, None] = {}
         self.has_response = False
@@ -131,15 +135,15 @@ class Broadcast:
 
     def _created(self, response: Any) -> None:
         header = response.header.SerializeToString()
-        present = response.header.revision + 1
+        next_revision = response.header.revision + 1
         if not self.watch.next_revision:
-            self.watch.next_revision = present
+            self.watch.next_revision = next_revision
         for watcher in list(self.receivers):
             if not watcher.next_revision:
-                watcher.next_revision = present
-            if not watcher.is_told:
-                watcher.is_told = True
-                watcher.tell(header, b"\x18\x01")
+                watcher.next_revision = next_revision
+            if not watcher.is_confirmed:
+                watcher.is_confirmed = True
+                watcher.respond(header, CREATED)
 
     def _advance_to(self, revision: int) -> None:
         """Record that all events up to `revision` were sent."""
@@ -153,8 +157,8 @@ class Broadcast:
         self._advance_to(response.header.revision)
         header = response.header.SerializeToString()
         for watcher in list(self.receivers):
-            if watcher.wants_progress and not watcher.outlet.is_full():
-                watcher.tell(header, b"")
+            if watcher.wants_progress and not watcher.stream.is_full():
+                watcher.respond(header, b"")
 
     def _on_events(self, response: Any) -> None:
         self._ranges.leave(response.events)
@@ -167,13 +171,13 @@ class Broadcast:
                 rest = shared.for_all(prev_kv=watcher.wants_prev_kv)
             else:
                 rest = _events(_chosen(shared.events, watcher), prev_kv=watcher.wants_prev_kv)
-            if rest and not watcher.outlet.admit(len(rest)):
+            if rest and not watcher.stream.admit(len(rest)):
                 self._ranges.remove(watcher)
-                watcher.outlet.park(watcher)
+                watcher.stream.pause(watcher)
                 continue
             watcher.next_revision = last + 1
             if rest:
-                watcher.tell(shared.header, rest)
+                watcher.respond(shared.header, rest)
         self.watch.next_revision = max(self.watch.next_revision, last + 1)
         # Past events come with the present revision in the header.
         self.is_synced = self.is_synced or last == shared.revision
@@ -183,15 +187,15 @@ class Broadcast:
     def _cancel(self, response: Any) -> None:
         """End the watch, which the member has canceled: the revision is compacted, or the range may not be read."""
         header = response.header.SerializeToString()
-        rest = (b"\x18\x01" if response.created else b"") + b"\x20\x01"
+        rest = (CREATED if response.created else b"") + CANCELED
         if response.compact_revision:
             rest += b"\x28" + varint(response.compact_revision)
         elif response.cancel_reason:
             rest += bytes_field(6, response.cancel_reason.encode())
         for watcher in list(self.receivers):
             self._ranges.remove(watcher)
-            watcher.outlet.forget(watcher)
-            watcher.tell(header, rest)
+            watcher.stream.forget(watcher)
+            watcher.respond(header, rest)
 
 
 class Ranges:
@@ -201,16 +205,16 @@ class Ranges:
         self.metrics = metrics
         self._upstream = upstream
         self._namespace = namespace
-        self._broadcasts: dict[Place, dict[Broadcast, None]] = {}
+        self._broadcasts: dict[WatchedRange, dict[Broadcast, None]] = {}
         self._members: dict[bytes, MemberWatches] = {}
 
     def close(self) -> None:
         for watches in self._members.values():
             watches.close()
 
-    def inside(self, place: Place) -> tuple[bytes, bytes]:
+    def inside(self, watched_range: WatchedRange) -> tuple[bytes, bytes]:
         """The range as members see it, with the namespace prefix."""
-        _, key, end = place
+        _, key, end = watched_range
         return self._namespace.inside(key, end) if self._namespace.prefix else (key, end)
 
     def leave(self, events: Any) -> None:
@@ -223,24 +227,24 @@ class Ranges:
 
     def add(self, watcher: Watcher) -> None:
         """Add it to a broadcast that fits, or to a new one."""
-        broadcasts = self._broadcasts.setdefault(watcher.place, {})
+        broadcasts = self._broadcasts.setdefault(watcher.watched_range, {})
         for broadcast in broadcasts:
             if broadcast.may_take(watcher):
                 self._join(broadcast, watcher)
-                if broadcast.has_response and not watcher.is_told:
-                    watcher.is_told = True
+                if broadcast.has_response and not watcher.is_confirmed:
+                    watcher.is_confirmed = True
                     header = rpc_pb2.ResponseHeader(revision=watcher.next_revision)
                     if not watcher.next_revision:
                         # It wants new events: those of earlier revisions that are still to come are not sent to it.
-                        watcher.next_revision = max(broadcast.next_revision, watcher.present.revision + 1)
-                        header.CopyFrom(watcher.present)
+                        watcher.next_revision = max(broadcast.next_revision, watcher.request_header.revision + 1)
+                        header.CopyFrom(watcher.request_header)
                         header.revision = watcher.next_revision - 1
-                    watcher.tell(header.SerializeToString(), b"\x18\x01")
+                    watcher.respond(header.SerializeToString(), CREATED)
                 return
-        broadcast = Broadcast(self, watcher.place, watcher.next_revision)
+        broadcast = Broadcast(self, watcher.watched_range, watcher.next_revision)
         broadcasts[broadcast] = None
         self._join(broadcast, watcher)
-        self._member_watches(watcher.place[0]).add(broadcast.watch)
+        self._member_watches(watcher.watched_range[0]).add(broadcast.watch)
 
     def remove(self, watcher: Watcher) -> None:
         """Remove it from its broadcast."""
@@ -263,7 +267,7 @@ class Ranges:
         if not broadcast.receivers or len(broadcast.receivers) >= RECEIVERS_MOVED_MAX:
             return
         wanted = min([watcher.next_revision for watcher in broadcast.receivers])
-        for other in self._broadcasts.get(broadcast.place, ()):
+        for other in self._broadcasts.get(broadcast.watched_range, ()):
             if other is not broadcast and other.has_response and other.is_synced and 0 < other.next_revision <= wanted:
                 for watcher in list(broadcast.receivers):
                     self.remove(watcher)
@@ -277,12 +281,12 @@ class Ranges:
         watcher.broadcast = broadcast
 
     def _end(self, broadcast: Broadcast) -> None:
-        token = broadcast.place[0]
-        broadcasts = self._broadcasts.get(broadcast.place)
+        token = broadcast.watched_range[0]
+        broadcasts = self._broadcasts.get(broadcast.watched_range)
         if broadcasts is not None:
             broadcasts.pop(broadcast, None)
             if not broadcasts:
-                del self._broadcasts[broadcast.place]
+                del self._broadcasts[broadcast.watched_range]
         members = self._members.get(token)
         if members is not None:
             members.remove(broadcast.watch)

@@ -123,12 +123,12 @@ class Leasing:
             return
         changes = leased.changes
 
-        def answered(status: Status, response: bytes) -> None:
+        def on_response(status: Status, response: bytes) -> None:
             if status.code == OK and not request.serializable:
                 self._keep(key, leased, changes, rpc_pb2.RangeResponse.FromString(response))
             done(status, response)
 
-        self._ask_member(call, message, answered)
+        self._ask_member(call, message, on_response)
 
     def _may_respond(self, call: Call, key: bytes) -> bool:
         return (
@@ -138,7 +138,7 @@ class Leasing:
         )
 
     def _ask_member(self, call: Call, message: bytes, done: Done) -> None:
-        def answered(status: Status, response: bytes) -> None:
+        def on_response(status: Status, response: bytes) -> None:
             if status.code == OK:
                 self._update_header(response)
             elif status.text == UserEmptyError.message:
@@ -146,7 +146,7 @@ class Leasing:
                 self._session.doubt()
             done(status, response)
 
-        self._upstream.pass_on(call, message, answered)
+        self._upstream.pass_on(call, message, on_response)
 
     def _acquire(self, call: Call, message: bytes, key: bytes, done: Done) -> None:
         """Read the key and lease it, unless another proxy does, or the key has a lease and may expire."""
@@ -154,7 +154,7 @@ class Leasing:
         lease_id = self._session.lease_id
         leasing_key, _ = self._leasing_range(key, b"")
 
-        def answered(status: Status, reply: bytes) -> None:
+        def on_response(status: Status, reply: bytes) -> None:
             wanted_at = self._acquired.pop(key)
             if status.code != OK:
                 # The lease may be gone, or the store full. Clients can read anyway.
@@ -178,7 +178,7 @@ class Leasing:
             self._update_header(reply)
             done(status, read.SerializeToString())
 
-        self._upstream.ask(TXN, metadata_of(call), acquire(key, leasing_key, lease_id), answered)
+        self._upstream.ask(TXN, metadata_of(call), acquire(key, leasing_key, lease_id), on_response)
 
     def _lease(self, key: bytes, created: int, read: rpc_pb2.RangeResponse) -> None:
         leased = self._keys.add(key, created)
@@ -212,7 +212,7 @@ class Leasing:
         """Write, if no other proxy leases any of the keys."""
         call = write.call
 
-        def answered(status: Status, reply: bytes) -> None:
+        def on_response(status: Status, reply: bytes) -> None:
             if status.code != OK:
                 self._end_write(write, is_certain=False)
                 done(status, b"")
@@ -225,7 +225,7 @@ class Leasing:
             else:
                 self._tasks.start(self._revoke_then_write(write, response, done), "revocation of leased keys")
 
-        self._upstream.ask(TXN, metadata_of(call), write.txn(self._created), answered)
+        self._upstream.ask(TXN, metadata_of(call), write.txn(self._created), on_response)
 
     def _created(self, key: bytes) -> int:
         """Create revision of the leasing key that this proxy has; 0 if it has none."""
@@ -263,11 +263,11 @@ class Leasing:
         waits = [self._released.setdefault(pair.key, asyncio.Event()) for pair in pairs]
         reply: asyncio.Future[tuple[Status, bytes]] = asyncio.get_running_loop().create_future()
 
-        def answered(status: Status, result: bytes) -> None:
+        def on_response(status: Status, result: bytes) -> None:
             if not reply.done():
                 reply.set_result((status, result))
 
-        self._upstream.ask(TXN, metadata_of(call), revoke(pairs, self._session.past), answered)
+        self._upstream.ask(TXN, metadata_of(call), revoke(pairs, self._session.past), on_response)
         status, result = await reply
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(RELEASE_WAIT_S if self._session.is_valid else UNHEARD_WAIT_S):
@@ -319,13 +319,13 @@ class Leasing:
         leasing_key, _ = self._leasing_range(key, b"")
         lease_id = self._session.lease_id
 
-        def answered(status: Status, _response: bytes) -> None:
+        def on_response(status: Status, _response: bytes) -> None:
             if status.code != OK:
                 asyncio.get_running_loop().call_later(RELEASE_RETRY_S, ask)
 
         def ask() -> None:
             if self._session.lease_id == lease_id:
-                self._upstream.ask(TXN, _ANONYMOUS, release(leasing_key, created), answered)
+                self._upstream.ask(TXN, _ANONYMOUS, release(leasing_key, created), on_response)
 
         ask()
 

@@ -1,7 +1,11 @@
-"""Watches of the proxy at the members: one stream for each token, reopened after a lost connection.
+"""The proxy's own watches on the members. All watches of one auth token share a gRPC stream.
 
-    asked --created--> watching --canceled--> gone
-      ^--- stream lost, from the next revision ---'  (also of those that were asked for only)
+    UNCONFIRMED --"created" response--> WATCHING --"canceled" response, or `remove`--> FINISHED
+         ^                                 |
+         +---- the stream is lost ---------+
+
+After a lost stream, a new one is opened with a backoff, and every watch is created again from its `next_revision`.
+Each attempt to open a stream has a generation number, so that late callbacks of an earlier attempt are ignored.
 
 Source: etcd client/v3 watch.go.
 """
@@ -11,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.message import DecodeError
 
@@ -29,8 +33,15 @@ RETRY_S_MAX: Final = 2.0
 _log = get_logger(__name__)
 
 
+class _Confirmation(NamedTuple):
+    """The state of the stream when the member confirmed a watch."""
+
+    revision: int
+    progress_request_count: int
+
+
 class MemberWatch:
-    """A watch of one range. `on_response` gets each response of the members, across lost connections."""
+    """A watch of one range, which outlives lost streams. `on_response` receives each of its WatchResponses."""
 
     def __init__(
         self,
@@ -47,15 +58,15 @@ class MemberWatch:
         """The revision from which to repeat the watch; the receiver of the responses updates it."""
         self.on_response = on_response
         self.id = 0
-        self.is_gone = False
+        self.is_finished = False
         self.on_progress = on_progress
-        self.created_at: tuple[int, int] | None = None
-        """The member's revision and the number of progress requests sent when it confirmed this watch."""
+        self.confirmation: _Confirmation | None = None
+        """None until the member has confirmed the watch on the current stream."""
 
     def finish(self, response: Any = None) -> None:
         """Pass on the last response, if there is one, and forget the callbacks, which refer back to this watch."""
         on_response, self.on_response, self.on_progress = self.on_response, _ignore, None
-        self.is_gone = True
+        self.is_finished = True
         if response is not None:
             on_response(response)
 
@@ -76,14 +87,14 @@ def _ignore(response: Any) -> None:
 
 
 class MemberWatches:
-    """One stream to a member; it ends with its last watch."""
+    """The watches of one token, and their stream to a member. The stream closes when the last watch is removed."""
 
     def __init__(self, upstream: Upstream, metadata: Metadata) -> None:
         self._upstream = upstream
         self._metadata = metadata
         self._watches: dict[int, MemberWatch] = {}
-        self._asked: deque[MemberWatch] = deque()
-        """Watches without a response yet, in the order of their requests, which is that of the responses."""
+        self._unconfirmed: deque[MemberWatch] = deque()
+        """Watches that wait for their "created" response. The member responds in the order of the requests."""
         self._last_id = 0
         self._stream: Stream | None = None
         self._wire: Wire | None = None
@@ -100,16 +111,16 @@ class MemberWatches:
         watch.id = self._last_id
         self._watches[watch.id] = watch
         if self._stream is not None:
-            self._ask(watch)
+            self._send_create(watch)
         elif self._timer is None:
             self._open()
 
     def remove(self, watch: MemberWatch) -> None:
         watch.finish()
-        was_there = self._watches.pop(watch.id, None) is not None
+        was_registered = self._watches.pop(watch.id, None) is not None
         if not self._watches:
             self.close()
-        elif was_there and self._stream is not None:
+        elif was_registered and self._stream is not None:
             cancel = rpc_pb2.WatchCancelRequest(watch_id=watch.id)
             self._send(rpc_pb2.WatchRequest(cancel_request=cancel).SerializeToString())
 
@@ -124,14 +135,15 @@ class MemberWatches:
         self._progress_waiters.pop(done, None)
 
     def _on_progress(self, header: Any) -> None:
+        """Pass a progress notification of the whole stream to the watches that it covers, and to the waiters."""
         self._progress_responses += 1
         for watch in list(self._watches.values()):
-            if watch.created_at is None or watch.on_progress is None:
+            if watch.confirmation is None or watch.on_progress is None:
                 continue
             # A notification may overtake or follow the confirmation of a watch that it does not cover. It covers the
             # watch if its revision is newer, or if it must be the response to a request sent after the confirmation.
-            revision, requests = watch.created_at
-            if header.revision > revision or self._progress_responses > requests:
+            is_newer = header.revision > watch.confirmation.revision
+            if is_newer or self._progress_responses > watch.confirmation.progress_request_count:
                 watch.on_progress(header.revision)
         waiters, self._progress_waiters = self._progress_waiters, {}
         for done in waiters:
@@ -151,7 +163,7 @@ class MemberWatches:
             self._stream.cancel()
             self._wire.flush_soon()
         self._stream = None
-        self._asked.clear()
+        self._unconfirmed.clear()
 
     def _open(self) -> None:
         if self._is_opening:
@@ -160,10 +172,10 @@ class MemberWatches:
         self._generation += 1
         generation = self._generation
         self._upstream.when_ready(
-            lambda wire: self._begin(wire, generation), lambda status: self.lose(status, generation)
+            lambda wire: self._start_stream(wire, generation), lambda status: self.on_stream_lost(status, generation)
         )
 
-    def _begin(self, wire: Wire, generation: int) -> None:
+    def _start_stream(self, wire: Wire, generation: int) -> None:
         if generation != self._generation:
             return
         self._is_opening = False
@@ -171,11 +183,11 @@ class MemberWatches:
         self._progress_requests = self._progress_responses = 0
         self._stream = wire.connection.open(METHOD, self._metadata, _StreamHandler(self, generation))
         for watch in list(self._watches.values()):
-            self._ask(watch)
+            self._send_create(watch)
 
-    def _ask(self, watch: MemberWatch) -> None:
-        watch.created_at = None
-        self._asked.append(watch)
+    def _send_create(self, watch: MemberWatch) -> None:
+        watch.confirmation = None
+        self._unconfirmed.append(watch)
         self._send(watch.request())
 
     def _send(self, message: bytes) -> None:
@@ -183,7 +195,8 @@ class MemberWatches:
             self._stream.send(message)
             self._wire.flush_soon()
 
-    def hear(self, data: bytes, generation: int) -> None:
+    def on_message(self, data: bytes, generation: int) -> None:
+        """Route a WatchResponse to its watch."""
         if generation != self._generation:
             return
         try:
@@ -193,13 +206,13 @@ class MemberWatches:
             return
         if response.created:
             self._retry_s = RETRY_S
-            if not self._asked:
+            if not self._unconfirmed:
                 return
             # The response to a refused watch may lack its id.
-            watch = self._asked.popleft()
-            if watch.is_gone:
+            watch = self._unconfirmed.popleft()
+            if watch.is_finished:
                 return
-            watch.created_at = response.header.revision, self._progress_requests
+            watch.confirmation = _Confirmation(response.header.revision, self._progress_requests)
         elif response.watch_id == STREAM_PROGRESS_ID and not response.canceled:
             self._on_progress(response.header)
             return
@@ -214,37 +227,38 @@ class MemberWatches:
         else:
             watch.on_response(response)
 
-    def lose(self, status: Status, generation: int) -> None:
+    def on_stream_lost(self, status: Status, generation: int) -> None:
+        """Schedule a new stream, or cancel all watches if the member has rejected the token."""
         if generation != self._generation:
             return
         self._is_opening = False
         self._stream = None
-        self._asked.clear()
+        self._unconfirmed.clear()
         if status.code == UNAUTHENTICATED:
-            # The token is no longer valid: another try would fail, too.
+            # Another attempt with this token would fail, too.
             watches, self._watches = list(self._watches.values()), {}
             for watch in watches:
                 watch.finish(rpc_pb2.WatchResponse(canceled=True, cancel_reason=status.text))
             return
         if self._watches and self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(self._retry_s, self._try_again)
+            self._timer = asyncio.get_running_loop().call_later(self._retry_s, self._reopen)
             self._retry_s = min(self._retry_s * 2, RETRY_S_MAX)
 
-    def _try_again(self) -> None:
+    def _reopen(self) -> None:
         self._timer = None
         if self._watches:
             self._open()
 
 
 class _StreamHandler:
-    """The handler of one stream. Events of a stream that was given up are ignored."""
+    """The handler of one stream. It adds the stream's generation to each callback."""
 
     def __init__(self, watches: MemberWatches, generation: int) -> None:
         self._watches = watches
         self._generation = generation
 
     def on_message(self, data: bytes) -> None:
-        self._watches.hear(data, self._generation)
+        self._watches.on_message(data, self._generation)
 
     def on_end(self, status: Status) -> None:
-        self._watches.lose(status, self._generation)
+        self._watches.on_stream_lost(status, self._generation)

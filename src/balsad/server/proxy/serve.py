@@ -120,9 +120,9 @@ def _member_channel(loop: asyncio.AbstractEventLoop, settings: Settings) -> Chan
 
 
 def _add_pprof(mux: Mux) -> None:
-    from balsad.server.api.web.pprof.handlers import pprof_pages
+    from balsad.server.api.web.pprof.handlers import pprof_handlers
 
-    for path, handler in pprof_pages().items():
+    for path, handler in pprof_handlers().items():
         mux.add(path, handler)
     _log.info("gRPC proxy enabled pprof", extra={"path": "/debug/pprof"})
 

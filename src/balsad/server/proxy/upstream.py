@@ -246,7 +246,7 @@ class ForwardedStream:
             self.on_cancel()
             return
         call.send(data)
-        if not call.has_room(PAUSE_BYTES) and self._stream is not None:
+        if not call.has_capacity(PAUSE_BYTES) and self._stream is not None:
             self._stream.pause()
 
 

@@ -16,7 +16,7 @@ from balsad.server.api.web.responses import JSON, allows
 from balsad.server.observe.logs import get_logger
 from balsad.server.proxy.v2_director import Director, Endpoint
 from balsad.server.transport.http1_client import ClientConnection, Dialer, DialError, go_error, request_head
-from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import MalformedResponseError, ResponseReader
 
 if TYPE_CHECKING:
     from balsad.server.observe.metrics import Metrics
@@ -117,7 +117,7 @@ class Forwarder:
         url = endpoint.url
         connection = await self._dialer.open(url, READ_BYTES)
         try:
-            response_reader = AnswerReader()
+            response_reader = ResponseReader()
             body = b""
             try:
                 head = request_head(request.method, request.target, url.address, _sent(request), len(request.body))
@@ -128,7 +128,7 @@ class Forwarder:
                 while not response_reader.status:
                     async with asyncio.timeout(self._read_timeout_s):
                         body += response_reader.feed(await _read(connection))
-            except (OSError, BrokenAnswerError) as error:
+            except (OSError, MalformedResponseError) as error:
                 raise _NoResponseError(go_error(error)) from error
             handled(response_reader.status)
             await self._relay_response(request.method, response_reader, body, connection, responder)
@@ -138,7 +138,7 @@ class Forwarder:
     async def _relay_response(
         self,
         method: str,
-        response_reader: AnswerReader,
+        response_reader: ResponseReader,
         body: bytes,
         connection: ClientConnection,
         responder: HttpResponder,
@@ -170,9 +170,9 @@ class Forwarder:
                     body += part
                 elif part:
                     responder.write(part)
-                    if not responder.has_room(PAUSE_BYTES):
+                    if not responder.has_capacity(PAUSE_BYTES):
                         await _writable(responder)
-        except (OSError, BrokenAnswerError) as error:
+        except (OSError, MalformedResponseError) as error:
             _log.info("the member's response ended prematurely", extra={"error": go_error(error)})
             if is_whole:
                 _refuse(responder, _BAD_GATEWAY, "the member's response ended prematurely")
@@ -194,7 +194,7 @@ def _cancel(task: asyncio.Task[None]) -> None:
 async def _read(connection: ClientConnection) -> bytes:
     data = await connection.read(READ_BYTES)
     if not data:
-        raise BrokenAnswerError("EOF")
+        raise MalformedResponseError("EOF")
     return data
 
 

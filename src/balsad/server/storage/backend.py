@@ -23,7 +23,7 @@ from balsad.server.storage.bolt.errors import BucketNotFoundError
 from balsad.server.storage.bolt.page import KEY_SIZE_MAX
 from balsad.server.storage.bolt.runs import LeafRun, leaf_runs
 from balsad.server.storage.bolt.snapshot import BackendSnapshot
-from balsad.server.storage.bolt.tree import Stretch, stretch_of
+from balsad.server.storage.bolt.tree import ItemBatch, batch_of
 from balsad.server.storage.bolt.tx import WriteTx
 from balsad.server.storage.commit_job import CommitJob
 from balsad.server.storage.errors import StorageError, os_error
@@ -228,16 +228,16 @@ class Backend:
                 return items
             start = stop
 
-    def stretches(self, bucket: bytes) -> Iterator[Stretch]:
+    def batches(self, bucket: bytes) -> Iterator[ItemBatch]:
         """All items of a bucket in order, in large pieces, mostly undecoded. There must be no write meanwhile.
 
         Raises: BucketNotFoundError, CorruptDatabaseError.
         """
         view = self.database.view
         if bucket in view.buckets and bucket not in self.in_flight and not self.pending_of(bucket):
-            return view.stretches(bucket)
+            return view.batches(bucket)
         items = self.scan(bucket, b"", None)
-        return iter((stretch_of([key for key, _ in items], [value for _, value in items]),))
+        return iter((batch_of([key for key, _ in items], [value for _, value in items]),))
 
     def runs(self, bucket: bytes, key_size: int) -> Iterator[LeafRun] | None:
         """All items of a bucket as from `leaf_runs`; None if some are pending. There must be no write meanwhile.
@@ -249,9 +249,9 @@ class Backend:
             return leaf_runs(view, bucket, key_size, self.database.read)
         return None
 
-    def stretches_between(
+    def batches_between(
         self, bucket: bytes, start: bytes, end: bytes, page_bytes: int
-    ) -> tuple[list[Stretch], bytes | None]:
+    ) -> tuple[list[ItemBatch], bytes | None]:
         """The next items with `start` <= key < `end`, and the start of the next piece: None at the end.
 
         Up to `page_bytes` of the file's leaves, or a limited number of pending changes.
@@ -260,17 +260,17 @@ class Backend:
         pending = self.pending_overlay(bucket)
         overlay = self.in_flight.get(bucket)
         view = self.database.view
-        stretches: list[Stretch] = []
+        batches: list[ItemBatch] = []
         following: bytes | None = None
         if bucket in view.buckets:
-            stretches, following = view.stretches_between(bucket, start, end, page_bytes)
+            batches, following = view.batches_between(bucket, start, end, page_bytes)
         stop = end if following is None else following
         if pending.touches(start, stop) or (overlay is not None and overlay.touches(start, stop)):
             items = self.scan(bucket, start, stop, _CHANGED_AT_ONCE)
             if len(items) == _CHANGED_AT_ONCE:
                 following = items[-1][0] + b"\0"
-            stretches = [stretch_of([key for key, _ in items], [value for _, value in items])]
-        return stretches, following
+            batches = [batch_of([key for key, _ in items], [value for _, value in items])]
+        return batches, following
 
     # ---- committing
 

@@ -110,7 +110,7 @@ class CommitJob:
             self._apply_some()
         elif self._sorting is not None:
             if self._sorting.step(_SORTED_AT_ONCE):
-                self._chunks = self._sorting.stretches[::-1]
+                self._chunks = self._sorting.chunks[::-1]
                 self._sorting = None
                 self._begin_chunk()
         elif self._buckets:

@@ -110,8 +110,8 @@ class HttpResponder(Protocol):
     def pending_bytes(self) -> int:
         """Bytes that the client has not read yet."""
 
-    def has_room(self, most: int) -> bool:
-        """Whether to write more data that could also wait, see `Stream.has_room`."""
+    def has_capacity(self, most: int) -> bool:
+        """Whether to write more data that could also wait, see `Stream.has_capacity`."""
 
     @property
     def closed(self) -> bool:

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from balsad.base.error_values import without_frames
 from balsad.base.tls.context import DIALED
 from balsad.server.env import portable
-from balsad.server.transport.http1_reader import AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import MalformedResponseError, ResponseReader
 from balsad.server.transport.tls import handshake_errors
 from balsad.server.transport.tls.peer import CertificateRefusedError, make_client_context
 
@@ -281,7 +281,7 @@ class HttpClient:
                 while True:
                     try:
                         return await self._exchange(url, connection, head + body, body_bytes_max)
-                    except (OSError, BrokenAnswerError) as error:
+                    except (OSError, MalformedResponseError) as error:
                         if is_fresh or method != "GET":
                             raise RequestFailedError(f"{where}: {go_error(error)}") from error
                     # The idle connection was closed: a GET may be repeated.
@@ -306,7 +306,7 @@ class HttpClient:
         Raises: DialError, RequestFailedError, and what `chunks` raises.
         """
         connection = await self._dial(url)
-        reading = asyncio.ensure_future(_read_response(connection, AnswerReader(), BODY_BYTES_MAX))
+        reading = asyncio.ensure_future(_read_response(connection, ResponseReader(), BODY_BYTES_MAX))
         try:
             try:
                 connection.write(request_head("POST", path, url.address, headers, None))
@@ -324,7 +324,7 @@ class HttpClient:
                 pass
             async with asyncio.timeout(response_timeout_s):
                 return await reading
-        except (OSError, BrokenAnswerError) as error:
+        except (OSError, MalformedResponseError) as error:
             # `reading` keeps its error, whose traceback has this frame.
             raise RequestFailedError(f'Post "{url}{path}": {go_error(error)}') from without_frames(error)
         finally:
@@ -370,7 +370,7 @@ class HttpClient:
         return connection
 
     async def _exchange(self, url: Url, connection: ClientConnection, data: bytes, body_bytes_max: int) -> HttpResponse:
-        response_reader = AnswerReader()
+        response_reader = ResponseReader()
         keep = False
         try:
             connection.write(data)
@@ -401,7 +401,7 @@ def dial_error(url: Url, error: BaseException) -> DialError:
 
 
 async def _read_response(
-    connection: ClientConnection, response_reader: AnswerReader, body_bytes_max: int
+    connection: ClientConnection, response_reader: ResponseReader, body_bytes_max: int
 ) -> HttpResponse:
     parts: list[bytes] = []
     size = 0
@@ -415,5 +415,5 @@ async def _read_response(
             parts.append(part)
             size += len(part)
             if size > body_bytes_max:
-                raise BrokenAnswerError(f"response body exceeds {body_bytes_max} bytes limit")
+                raise MalformedResponseError(f"response body exceeds {body_bytes_max} bytes limit")
     return HttpResponse(response_reader.status, response_reader.headers, b"".join(parts))

@@ -31,7 +31,7 @@ from balsad.server.transport.http1_request import (
     head_end,
     parse_head,
 )
-from balsad.server.transport.http1_response import DISCARD_BYTES_MAX, WRITABLE_MARK, DiscardedBody, Http1Answer
+from balsad.server.transport.http1_response import DISCARD_BYTES_MAX, WRITABLE_MARK, DiscardedBody, Http1Response
 from balsad.server.transport.http2_base import READ_S_MAX
 from balsad.server.transport.open_body import OpenBody
 from balsad.server.transport.plain_sink import close_sink
@@ -82,7 +82,7 @@ class Http1Connection:
         self.may_open_body = False
         self.open_body: OpenBody | None = None
         self.discard_left = 0
-        self.answer: Http1Answer | None = None
+        self.answer: Http1Response | None = None
         self.websocket: WebSocket | None = None
         self.framed_bytes = 0
         self.out: list[bytes] = []
@@ -488,7 +488,7 @@ class Http1Connection:
         head = parse_head(data[:stop])
         request = self.request = head.request(self.secure, self.peer_name, self.peer_address)
         expect = head.headers.get("expect", "").lower()
-        responder = Http1Answer(self, head)
+        responder = Http1Response(self, head)
         if expect not in ("", "100-continue"):
             responder.keep_alive = False
             responder.respond(417, {"Connection": "close"}, b"")

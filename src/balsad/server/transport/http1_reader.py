@@ -27,11 +27,11 @@ _STATUS_LINE: Final = re.compile(rb"HTTP/1\.[01] ([0-9]{3})(?: .*)?")
 _HEAD_END: Final = re.compile(rb"\r?\n\r?\n")
 
 
-class BrokenAnswerError(Exception):
+class MalformedResponseError(Exception):
     """The data is not a valid HTTP response, or ended too early."""
 
 
-class AnswerReader:
+class ResponseReader:
     """Parses one response piece by piece, and returns the bytes of its body."""
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class AnswerReader:
         return self._state == _COMPLETE and not self.surplus and self.headers.get("connection", "").lower() != "close"
 
     def feed(self, data: bytes) -> bytes:
-        """The bytes of the body in `data`. Raises: BrokenAnswerError."""
+        """The bytes of the body in `data`. Raises: MalformedResponseError."""
         if self._state == _AT_HEAD:
             seen = max(0, len(self._head) - 3)
             self._head += data
@@ -79,11 +79,11 @@ class AnswerReader:
         return b""
 
     def feed_eof(self) -> None:
-        """Handle the end of the connection. Raises: BrokenAnswerError if the response is incomplete."""
+        """Handle the end of the connection. Raises: MalformedResponseError if the response is incomplete."""
         if self._state == _UNTIL_EOF:
             self._state = _COMPLETE
         elif self._state != _COMPLETE:
-            raise BrokenAnswerError("EOF" if self._state == _AT_HEAD and not self._head else "unexpected EOF")
+            raise MalformedResponseError("EOF" if self._state == _AT_HEAD and not self._head else "unexpected EOF")
 
     def _read_head(self, seen: int) -> bytes:
         """Parse the head if it is complete; returns the bytes after it. The end is not in the first `seen` bytes."""
@@ -91,18 +91,18 @@ class AnswerReader:
             match = _HEAD_END.search(self._head, seen)
             if match is None:
                 if len(self._head) > HEAD_BYTES_MAX:
-                    raise BrokenAnswerError("response header is too large")
+                    raise MalformedResponseError("response header is too large")
                 return b""
             lines = self._head[: match.start()].split(b"\n")
             rest = self._head[match.end() :]
             status = _STATUS_LINE.fullmatch(lines[0].rstrip(b"\r"))
             if status is None:
-                raise BrokenAnswerError(f"malformed HTTP response {lines[0][:64]!r}")
+                raise MalformedResponseError(f"malformed HTTP response {lines[0][:64]!r}")
             headers: dict[str, str] = {}
             for line in lines[1:]:
                 name, colon, value = line.decode("latin-1").partition(":")
                 if not colon or not name or name != name.strip():
-                    raise BrokenAnswerError(f"malformed MIME header line {line[:64]!r}")
+                    raise MalformedResponseError(f"malformed MIME header line {line[:64]!r}")
                 headers.setdefault(name.lower(), value.strip(" \t\r"))
             code = int(status.group(1))
             if code >= 200:
@@ -122,12 +122,12 @@ class AnswerReader:
             self._state = _COMPLETE
         elif "transfer-encoding" in headers:
             if headers["transfer-encoding"].lower() != "chunked":
-                raise BrokenAnswerError(f"unsupported transfer encoding {headers['transfer-encoding'][:64]!r}")
+                raise MalformedResponseError(f"unsupported transfer encoding {headers['transfer-encoding'][:64]!r}")
             self._chunks = ChunkedBody(_ENDLESS)
             self._state = _AT_CHUNKS
         elif length:
             if not (length.isascii() and length.isdigit()) or len(length) > 18:
-                raise BrokenAnswerError(f"bad Content-Length {length[:64]!r}")
+                raise MalformedResponseError(f"bad Content-Length {length[:64]!r}")
             self._left = int(length)
             self._state = _AT_LENGTH if self._left else _COMPLETE
         else:
@@ -141,7 +141,7 @@ class AnswerReader:
         try:
             done, pos = chunks.feed(data, 0)
         except BadRequestError as error:
-            raise BrokenAnswerError("malformed chunked encoding") from error
+            raise MalformedResponseError("malformed chunked encoding") from error
         self._rest = b""
         if done:
             self._state = _COMPLETE

@@ -51,7 +51,7 @@ class DiscardedBody:
         self._respond = None
 
 
-class Http1Answer:
+class Http1Response:
     """The response to one request (an HttpResponder)."""
 
     def __init__(self, connection: Http1Connection, head: RequestHead) -> None:
@@ -97,7 +97,7 @@ class Http1Answer:
     def pending_bytes(self) -> int:
         return self.connection.queued_bytes
 
-    def has_room(self, most: int) -> bool:
+    def has_capacity(self, most: int) -> bool:
         pending = self.connection.queued_bytes
         return pending <= WRITABLE_MARK or (pending <= most and not self.connection.server.is_crowded)
 

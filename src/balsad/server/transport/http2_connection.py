@@ -207,7 +207,7 @@ class Http2Connection(Http2Control):
                                 continue
                             self.send_window -= size
                             out.append(whole_response(stream_id, response))
-                            method.fast_answered += 1
+                            method.fast_responded += 1
                             method.bytes_in += length
                             method.bytes_out += size - 5
                             if method.calls_to_skip:

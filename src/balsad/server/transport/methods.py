@@ -46,7 +46,7 @@ class Method:
     """A method with its counters, which only grow.
 
     A unary call changes as few of them as possible: its messages follow from
-    the calls, and a call handled by `fast` only counts in `fast_answered`.
+    the calls, and a call handled by `fast` only counts in `fast_responded`.
     """
 
     def __init__(
@@ -71,7 +71,7 @@ class Method:
 
         It is called only during an overload. The response to such a request must be small, or be sent in pieces.
         """
-        self.fast_answered = 0
+        self.fast_responded = 0
         self.calls = 0
         self.messages_in = 0
         self.messages_out = 0
@@ -97,7 +97,7 @@ class Method:
     @property
     def started(self) -> int:
         """Number of started calls."""
-        return self.calls + self.fast_answered
+        return self.calls + self.fast_responded
 
     @property
     def received(self) -> int:
@@ -107,13 +107,13 @@ class Method:
     @property
     def sent(self) -> int:
         """Number of sent messages."""
-        return self.messages_out if self.is_stream else self.ok + self.fast_answered
+        return self.messages_out if self.is_stream else self.ok + self.fast_responded
 
     @property
     def handled(self) -> dict[int, int]:
         """Number of finished calls by status code."""
         ended = dict(self.failed)
-        ok = self.ok + self.fast_answered
+        ok = self.ok + self.fast_responded
         if ok:
             ended[CODE_OK] = ok
         return ended
@@ -152,7 +152,7 @@ class Method:
 
             self.factory = timed_factory
 
-    def tell_ends(self, on_end: Callable[[Call, int, str, bytes], None]) -> None:
+    def notify_ends(self, on_end: Callable[[Call, int, str, bytes], None]) -> None:
         """Call `on_end`, too, at the end of calls that have `Call.asked`."""
         before = self.on_end
         if before is None:
@@ -170,7 +170,7 @@ class Method:
 
         Calls that `fast` handles have no Call and are left out; `with_fast` switches `fast` off, so that none are.
         """
-        self.tell_ends(on_end)
+        self.notify_ends(on_end)
         handler, factory = self.handler, self.factory
         if with_fast:
             self.fast = None

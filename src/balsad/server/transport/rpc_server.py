@@ -12,7 +12,7 @@ from balsad.server.observe.limit_log import LimitLog
 from balsad.server.transport.budget import ClientBudget
 from balsad.server.transport.call import Call
 from balsad.server.transport.http import BodyReader, HttpRequest, HttpResponder
-from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.http1_response import Http1Response
 from balsad.server.transport.http2_base import TIME_SLICE_S_MAX, Http2Base
 from balsad.server.transport.limits import Limits
 from balsad.server.transport.listener import FirstBytes, Listener
@@ -72,7 +72,7 @@ class RpcServer:
         self.stopwatch = stopwatch
         self.serves = serves
         self.http: Callable[[HttpRequest, HttpResponder], None] = no_http
-        self.http_begin: Callable[[HttpRequest, Http1Answer], BodyReader | int | None] | None = None
+        self.http_begin: Callable[[HttpRequest, Http1Response], BodyReader | int | None] | None = None
         """Called with each request's head.
 
         Returns a reader for the body's pieces, or the body's maximum size; None if the request already has its
@@ -147,7 +147,7 @@ class RpcServer:
         return list(self.router.methods.values())
 
     def note_open_calls(self, since: float) -> None:
-        """Track open unary calls that were read from `since` on, so that `Method.tell_ends` reports their end."""
+        """Track open unary calls that were read from `since` on, so that `Method.notify_ends` reports their end."""
         for connection in self.connections:
             if isinstance(connection, Http2Base) and connection.last_read_at >= since:
                 for stream in connection.streams.values():

@@ -155,7 +155,7 @@ class Stream:
         else:
             self.pump(PUMP_QUANTUM)
 
-    def has_room(self, most: int) -> bool:
+    def has_capacity(self, most: int) -> bool:
         """Whether to send more data that could also wait: `most` bytes may be unread, less with many slow clients.
 
         After a False result `on_writable` is called when there is space again.
@@ -163,7 +163,7 @@ class Stream:
         pending = self.pending_bytes
         return pending <= WRITABLE_MARK or (pending <= most and not self.connection.server.is_crowded)
 
-    def room(self, most: int) -> int:
+    def capacity(self, most: int) -> int:
         """Number of bytes to send of data that can be read again later; 0 while more than `most` bytes are unread.
 
         It gets smaller with all clients' unread bytes, so that together they stay within a limit.

@@ -27,7 +27,7 @@ from websockets.protocol import Protocol, Side, State
 from balsad.server.observe.limit_log import Limit
 from balsad.server.transport.http import HttpRequest
 from balsad.server.transport.http1_request import RequestHead
-from balsad.server.transport.http1_response import Http1Answer
+from balsad.server.transport.http1_response import Http1Response
 
 if TYPE_CHECKING:
     from balsad.server.transport.http1_connection import Http1Connection
@@ -63,7 +63,7 @@ def _close_code(status: int) -> CloseCode:
     return CloseCode.POLICY_VIOLATION if status < 500 else CloseCode.INTERNAL_ERROR
 
 
-class WebSocket(Http1Answer):
+class WebSocket(Http1Response):
     def __init__(self, request: HttpRequest, subprotocol: str, on_data: Callable[[HttpRequest], None]) -> None:
         """Accept a request without a `handshake_error`, in place of its responder.
 

@@ -82,11 +82,11 @@ class SaveJob:
         if node not in self._heads:
             self._heads[node] = _head(node)
 
-    def keep_children(self, folder: Node) -> None:
-        """Record that a child of `folder` is about to be added, replaced or removed."""
-        if folder not in self._children:
-            assert folder.children is not None
-            self._children[folder] = dict(folder.children)
+    def keep_children(self, directory: Node) -> None:
+        """Record that a child of `directory` is about to be added, replaced or removed."""
+        if directory not in self._children:
+            assert directory.children is not None
+            self._children[directory] = dict(directory.children)
 
     def close(self) -> None:
         """End the save, finished or not."""
@@ -144,7 +144,7 @@ class SaveJob:
         count = max(1, min(count, _SORTED_AT_ONCE))
         if sort.step(count):
             self._sort = None
-            self._open[-1].names = (name for chunk in sort.stretches for name in chunk)
+            self._open[-1].names = (name for chunk in sort.chunks for name in chunk)
         # Sorting a name takes a fraction of the time of writing a node.
         return max(1, count // 4)
 

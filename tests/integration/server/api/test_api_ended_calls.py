@@ -23,7 +23,7 @@ from balsad.client.sync import Client
 from balsad.errors import AuthFailedError
 from balsad.server.api.gateway.routes import ROUTES
 from balsad.server.api.v2 import v2_mounts
-from balsad.server.peer.member_handlers import MemberPages
+from balsad.server.peer.member_handlers import MemberHandlers
 from balsad.server.peer.raft_handlers import RaftHandlers
 from balsad.server.proto import health_pb2, rpc_pb2, v3election_pb2, v3lock_pb2
 from balsad.testing.certificates import write_certificates
@@ -273,7 +273,7 @@ def peer_calls(world, ending):
     anything = MagicMock()
     paths = {
         **RaftHandlers(anything, disk=anything, snapshotter=anything).routes(),
-        **MemberPages(anything, anything).routes(),
+        **MemberHandlers(anything, anything).routes(),
     }
     page_calls(world, world.peer_port, paths, ending)
 

@@ -33,9 +33,9 @@ def toy() -> Toy:
 
 @contextlib.asynccontextmanager
 async def mounted(toy: Toy, directory: Path):
-    async with running(directory, client_budget_bytes=BUDGET) as life:
-        mount(life.member, toy.server, toy.server, RpcServer(), None, lambda: (0, 0))
-        yield life.member
+    async with running(directory, client_budget_bytes=BUDGET) as harness:
+        mount(harness.member, toy.server, toy.server, RpcServer(), None, lambda: (0, 0))
+        yield harness.member
 
 
 def begin(client: RawClient, method: str, request) -> int:

@@ -23,10 +23,10 @@ ALL = {"key": b"k", "range_end": b"l"}
 
 
 class Served:
-    def __init__(self, life) -> None:
-        self.life = life
+    def __init__(self, harness) -> None:
+        self.harness = harness
         self.toy = Toy(Limits(held_bytes_max=BUDGET, crowd_bytes=BUDGET // 16))
-        self.services = register_services(self.toy.server, life.member.service)
+        self.services = register_services(self.toy.server, harness.member.service)
 
     def begin(self, method: str, request, **options) -> RawClient:
         """Begin a call on a new connection, which reads no more than its first window."""
@@ -36,7 +36,7 @@ class Served:
         return client
 
     async def until(self, condition) -> None:
-        await self.life.until(lambda: self.toy.loop.turn() or condition())
+        await self.harness.until(lambda: self.toy.loop.turn() or condition())
 
     async def finish(self, client: RawClient) -> bytes:
         client.send(settings((4, 1 << 30)) + window_update(0, 1 << 30))
@@ -52,17 +52,17 @@ class Served:
             await self.call("KV/Put", rpc.PutRequest(key=b"k%02d" % number, value=b"%d" % (number % 7) * 50_000))
 
     async def compact(self) -> None:
-        revision = self.life.member.store.current_revision
+        revision = self.harness.member.store.current_revision
         await self.call("KV/Compact", rpc.CompactionRequest(revision=revision, physical=True))
 
     def expected(self, request) -> bytes:
-        return execute_range(self.life.member.store, request, self.life.member.header.at)
+        return execute_range(self.harness.member.store, request, self.harness.member.header.at)
 
 
 @contextlib.asynccontextmanager
 async def served(directory: Path, **fields):
-    async with running(directory, client_budget_bytes=BUDGET, **fields) as life:
-        yield Served(life)
+    async with running(directory, client_budget_bytes=BUDGET, **fields) as harness:
+        yield Served(harness)
 
 
 def test_slow_readers_hold_little_memory_and_outlast_a_compaction_and_a_defragmentation(tmp_path: Path) -> None:
@@ -82,7 +82,7 @@ def test_slow_readers_hold_little_memory_and_outlast_a_compaction_and_a_defragme
             await server.compact()
             await server.call("Maintenance/Defragment", rpc.DefragmentRequest())
 
-            assert server.life.member.booted.backend.size < 100_000
+            assert server.harness.member.booted.backend.size < 100_000
             assert [await server.finish(reader) for reader in readers] == expected
             responses = rpc.TxnResponse.FromString(await server.finish(txn)).responses
             assert [one.response_range.kvs for one in responses] == [
@@ -131,14 +131,14 @@ def test_a_reader_is_ended_before_its_compacted_revision_fills_the_quota(tmp_pat
             reader = server.begin("KV/Range", rpc.RangeRequest(**ALL))
             await server.call("KV/DeleteRange", rpc.DeleteRangeRequest(**ALL))
             await server.compact()
-            assert server.life.member.booted.backend.open_readers == 1
+            assert server.harness.member.booted.backend.open_readers == 1
 
             await server.fill()
             await server.fill()
 
             await server.until(lambda: not reader.connection.streams)
             assert reader.answers[1].status == Code.UNAVAILABLE
-            assert server.life.member.booted.backend.open_readers == 0
+            assert server.harness.member.booted.backend.open_readers == 0
 
     in_loop(scenario())
 
@@ -159,7 +159,7 @@ def test_every_kind_of_waiting_request_is_charged_until_it_ends(tmp_path: Path) 
     async def scenario() -> None:
         async with served(tmp_path) as server:
             for method, request in WAITING.items():
-                server.life.member.proposals.reads_are_local = False
+                server.harness.member.proposals.reads_are_local = False
                 client = server.begin(method, request.SerializeToString() + PADDING)
                 assert server.toy.server.budget.used_bytes() > len(PADDING), method
                 await server.until(lambda client=client: not client.connection.streams)
@@ -171,7 +171,7 @@ def test_every_kind_of_waiting_request_is_charged_until_it_ends(tmp_path: Path) 
 def test_renewals_that_wait_are_charged_and_all_get_a_response(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with served(tmp_path) as server:
-            server.life.member.lessor.grant(1, 10, server.life.clock.now - 11)
+            server.harness.member.lessor.grant(1, 10, server.harness.clock.now - 11)
             client = RawClient(server.toy).open((4, 1 << 30))
             client.call("/etcdserverpb.Lease/LeaseKeepAlive", *[b"\x08\x01"] * 12_000)
             assert not client.sink.reading

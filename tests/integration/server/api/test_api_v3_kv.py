@@ -38,10 +38,10 @@ from tests.kit.fakes.bolt_disks import MappingDisk
 
 
 class Api:
-    def __init__(self, life: Running) -> None:
-        self.life = life
-        self.interceptor = Interceptor(life.member.service)
-        self.kv = KvApi(life.member.service, self.interceptor)
+    def __init__(self, harness: Running) -> None:
+        self.harness = harness
+        self.interceptor = Interceptor(harness.member.service)
+        self.kv = KvApi(harness.member.service, self.interceptor)
         self.known = headers()
         self.interceptor.admit(self.known)
 
@@ -51,7 +51,7 @@ class Api:
             getattr(self.kv, method)(call.given, raw)
         except RequestError as error:  # which the transport makes the call's status
             call.given.fail(error.code, error.text)
-        await self.life.answer(call)
+        await self.harness.answer(call)
         assert call.status is not None
         return call.status, call.messages
 
@@ -83,8 +83,8 @@ ranges = st.builds(
 )
 def test_the_range_fast_path_matches_the_general_path(requests: list[rpc.RangeRequest], tail: bytes) -> None:
     async def scenario() -> None:
-        async with running("/d", disk=new_disk()) as life:
-            api = Api(life)
+        async with running("/d", disk=new_disk()) as harness:
+            api = Api(harness)
             for key in (b"a", b"b", b"k" * 127, b"k" * 128):
                 await api.ask("put", rpc.PutRequest(key=key, value=key * 2).SerializeToString())
             for request in requests:
@@ -104,13 +104,13 @@ def new_disk() -> MappingDisk:
 
 def test_the_fast_path_is_used_only_if_no_other_member_is_needed(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = Api(life)
+        async with running(tmp_path) as harness:
+            api = Api(harness)
             raw = rpc.RangeRequest(key=b"a").SerializeToString()
             assert api.at_once(raw)
-            life.member.proposals.reads_are_local = False
+            harness.member.proposals.reads_are_local = False
             assert not api.at_once(raw)
-            life.member.proposals.reads_are_local = True
+            harness.member.proposals.reads_are_local = True
             # A header block is admitted once before it goes the short way.
             assert api.kv.range_now(headers(), None, raw) is None
 
@@ -133,10 +133,10 @@ def test_the_put_fast_path_matches_the_general_path(puts: list[rpc.PutRequest]) 
     """An unknown field at the end sends a request the long way; it changes nothing else."""
 
     async def scenario(tail: bytes) -> None:
-        async with running("/d", disk=new_disk()) as life:
-            api = Api(life)
+        async with running("/d", disk=new_disk()) as harness:
+            api = Api(harness)
             answers.append([await api.ask("put", put.SerializeToString() + tail) for put in puts])
-            hashes.append(life.member.store.hash_by_revision(0).hash)
+            hashes.append(harness.member.store.hash_by_revision(0).hash)
 
     answers: list[Any] = []
     hashes: list[int] = []
@@ -155,8 +155,8 @@ def test_a_txn_that_is_nested_too_deep_is_refused_with_the_limit(tmp_path: Path,
         return _read_messages(body, ROUTES["/v3/kv/txn"], dialect)[0]
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = Api(life)
+        async with running(tmp_path) as harness:
+            api = Api(harness)
             for value in (b"", b"AAAA" * 10_000):
                 assert (await api.ask("txn", encoded(48, value)))[0] == (0, "")
                 for depth in (49, 50, 99):
@@ -171,14 +171,14 @@ def test_a_txn_that_is_nested_too_deep_is_refused_with_the_limit(tmp_path: Path,
 
 def test_malformed_request_bytes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = Api(life)
+        async with running(tmp_path) as harness:
+            api = Api(harness)
             for method in ("range", "put", "delete_range", "txn", "compact"):
                 status, messages = await api.ask(method, b"\x0a\x05ab")
                 assert status[0] == 13
                 assert status[1].startswith("grpc: error unmarshalling request: ")
                 assert messages == []
-            assert life.member.driver.waiting == {}
+            assert harness.member.driver.waiting == {}
 
     in_loop(scenario())
     with pytest.raises(InternalError):
@@ -187,15 +187,15 @@ def test_malformed_request_bytes(tmp_path: Path) -> None:
 
 def test_a_require_leader_request_is_refused_without_a_leader(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            interceptor = Api(life).interceptor
+        async with running(tmp_path) as harness:
+            interceptor = Api(harness).interceptor
             strict, easy = headers(hasleader=b"true"), headers(hasleader=b"false")
             interceptor.admit(strict)
-            life.member.driver.leader = 0
+            harness.member.driver.leader = 0
             interceptor.admit(easy)
             with pytest.raises(NoLeaderError):
                 interceptor.admit(strict)
-            life.member.driver.leader = life.member.service.member_id
+            harness.member.driver.leader = harness.member.service.member_id
 
     in_loop(scenario())
 
@@ -204,10 +204,10 @@ def test_no_method_serves_a_client_that_requires_a_leader_without_one(tmp_path: 
     """Nor do locks, elections and health: gRPC clients choose a member by its health."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             server = RpcServer(scheduler=asyncio.get_running_loop())
-            register_concurrency(server, register_services(server, life.member.service).interceptor)
-            life.member.driver.leader = 0
+            register_concurrency(server, register_services(server, harness.member.service).interceptor)
+            harness.member.driver.leader = 0
             served = []
             for method in server.methods:
                 call = new_call(hasleader=b"true").given
@@ -221,15 +221,15 @@ def test_no_method_serves_a_client_that_requires_a_leader_without_one(tmp_path: 
                 served.append(method.path)
             assert len(server.methods) > 40
             assert served == []
-            life.member.driver.leader = life.member.service.member_id
+            harness.member.driver.leader = harness.member.service.member_id
 
     in_loop(scenario())
 
 
 def test_client_versions_are_counted_with_a_bound(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            interceptor = Interceptor(life.member.service)
+        async with running(tmp_path) as harness:
+            interceptor = Interceptor(harness.member.service)
             same = Headers("", "", {b"client-api-version": b"3.5.1"}, [])
             for _ in range(3):
                 interceptor.admit(same)

@@ -19,8 +19,8 @@ COUNT = 9000
 AT_ONCE = lease_lists.AT_ONCE
 
 
-async def with_leases(life: Running) -> LeaseApi:
-    service = life.member.service
+async def with_leases(harness: Running) -> LeaseApi:
+    service = harness.member.service
     now = service.parts.env.clock.monotonic()
     for number in range(COUNT):
         service.parts.lessor.grant(1 + number * 7919 % COUNT, ttl_s=100 + number % 50, now=now)
@@ -55,14 +55,14 @@ def sorted_at_once(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 def test_leases(tmp_path: Path, sorted_at_once: list[int]) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = await with_leases(life)
+        async with running(tmp_path) as harness:
+            api = await with_leases(harness)
             call = new_call()
             api.leases(call.given, rpc.LeaseLeasesRequest())
-            revision = life.member.store.current_revision
+            revision = harness.member.store.current_revision
             await in_slices(call, sorted_at_once)
             response = rpc.LeaseLeasesResponse.FromString(call.messages[0])
-            assert [lease.ID for lease in response.leases] == [lease.id for lease in life.member.lessor.leases()]
+            assert [lease.ID for lease in response.leases] == [lease.id for lease in harness.member.lessor.leases()]
             assert response.header.revision == revision
 
     in_loop(scenario())
@@ -70,17 +70,17 @@ def test_leases(tmp_path: Path, sorted_at_once: list[int]) -> None:
 
 def test_keys_of_a_lease(tmp_path: Path, sorted_at_once: list[int]) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = await with_leases(life)
+        async with running(tmp_path) as harness:
+            api = await with_leases(harness)
             call = new_call()
             api.time_to_live(call.given, rpc.LeaseTimeToLiveRequest(ID=5, keys=True))
             # What happens before the answer is there does not change it.
-            life.member.lessor.detach(5, b"key00001")
+            harness.member.lessor.detach(5, b"key00001")
             await in_slices(call, sorted_at_once)
             response = rpc.LeaseTimeToLiveResponse.FromString(call.messages[0])
             assert list(response.keys) == [b"key%05d" % number for number in range(COUNT)]
             assert response.ID == 5
-            lease = life.member.lessor.lookup(5)
+            lease = harness.member.lessor.lookup(5)
             assert lease is not None
             assert response.grantedTTL == lease.ttl_s
 
@@ -93,8 +93,8 @@ def test_keys_of_a_lease(tmp_path: Path, sorted_at_once: list[int]) -> None:
 
 def test_listing_stops_when_the_client_disconnects(tmp_path: Path, sorted_at_once: list[int]) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            api = await with_leases(life)
+        async with running(tmp_path) as harness:
+            api = await with_leases(harness)
             gone, there = new_call(), new_call()
             api.leases(gone.given, b"")
             api.leases(there.given, b"")

@@ -31,12 +31,12 @@ class SlowCall(FakeCall):
         self.pending_bytes = 0
 
 
-def ask(life: Running, call: FakeCall) -> range_stream.RangeStreamCall:
-    txn = life.member.store.write()
+def ask(harness: Running, call: FakeCall) -> range_stream.RangeStreamCall:
+    txn = harness.member.store.write()
     for number in range(100):
         txn.put(b"k%03d" % number, bytes(200_000), 0)
     txn.end()
-    stream = range_stream.RangeStreamCall(life.member.service, call.given)
+    stream = range_stream.RangeStreamCall(harness.member.service, call.given)
     stream.on_message(RANGE)
     stream.on_half_close()
     return stream
@@ -48,9 +48,9 @@ def keys(call: FakeCall) -> int:
 
 def test_a_stream_pauses_for_a_stalled_reader_and_resumes(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             call = SlowCall()
-            ask(life, call)
+            ask(harness, call)
             await asyncio.sleep(0.05)
             assert keys(call) < 20
             while call.status is None:
@@ -64,13 +64,13 @@ def test_a_stream_pauses_for_a_stalled_reader_and_resumes(tmp_path: Path) -> Non
 
 
 def test_a_client_that_never_reads_is_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(range_stream, "PATIENCE_S", 0.01)
+    monkeypatch.setattr(range_stream, "STALL_TIMEOUT_S", 0.01)
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             call = SlowCall()
-            ask(life, call)
-            await life.until(lambda: call.status is not None)
+            ask(harness, call)
+            await harness.until(lambda: call.status is not None)
             assert call.status == (4, range_stream.NOT_READ)
             assert call.pending_bytes == 0
 
@@ -79,9 +79,9 @@ def test_a_client_that_never_reads_is_dropped(tmp_path: Path, monkeypatch: pytes
 
 def test_reading_stops_when_the_client_disconnects(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             call = FakeCall()
-            stream = ask(life, call)
+            stream = ask(harness, call)
             sent = len(call.messages)
             call.closed = True
             stream.on_cancel()
@@ -93,9 +93,9 @@ def test_reading_stops_when_the_client_disconnects(tmp_path: Path) -> None:
 
 def test_a_stream_without_a_request_gets_an_error(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             call = FakeCall()
-            range_stream.RangeStreamCall(life.member.service, call.given).on_half_close()
+            range_stream.RangeStreamCall(harness.member.service, call.given).on_half_close()
             assert call.status == (13, "EOF")
 
     in_loop(scenario())
@@ -103,12 +103,12 @@ def test_a_stream_without_a_request_gets_an_error(tmp_path: Path) -> None:
 
 def test_it_needs_a_leader_if_the_client_says_so(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            service = life.member.service
+        async with running(tmp_path) as harness:
+            service = harness.member.service
             api = KvApi(service, Interceptor(service))
             call = FakeCall(hasleader=b"true")
             assert api.range_stream(call.given)
-            driver = life.member.driver
+            driver = harness.member.driver
             leader, driver.leader = driver.leader, 0
             with pytest.raises(NoLeaderError):
                 api.range_stream(FakeCall(hasleader=b"true").given)

@@ -39,9 +39,9 @@ REQUESTS: dict[str, tuple[str, Any]] = {
 class Served:
     """A member with root and `u`, whose role `r` may use the keys from k to l, and a client of it."""
 
-    def __init__(self, life: Running, *, certificate: str = "") -> None:
-        self.life = life
-        auth = self.auth = life.member.auth
+    def __init__(self, harness: Running, *, certificate: str = "") -> None:
+        self.harness = harness
+        auth = self.auth = harness.member.auth
         for name in ("root", "u"):
             auth.add_user(name, hashed_password=HASHED)
         auth.grant_role("root", "root")
@@ -49,11 +49,11 @@ class Served:
         auth.grant_permission("r", auth_pb2.Permission(permType=2, key=b"k", range_end=b"l"))  # type: ignore[arg-type]
         auth.grant_role("u", "r")
         auth.enable()
-        now = life.clock.now
+        now = harness.clock.now
         token = auth.authenticate("u", prefix="p" * 16, index=1, now=now, unix_now=0.0)
         self.extra = () if certificate else (("token", token),)
         self.server = RpcServer(scheduler=asyncio.get_running_loop())
-        register_services(self.server, life.member.service)
+        register_services(self.server, harness.member.service)
         place: Any = SimpleNamespace(server=self.server, loop=SimpleNamespace(turn=lambda: None))
         self.client = RawClient(place, secure=bool(certificate), peer_name=certificate).open()
 
@@ -70,7 +70,7 @@ class Served:
         return await self.ended(self.send(name))
 
     def answered_at_once(self) -> int:
-        return sum(method.fast_answered for method in self.server.methods)
+        return sum(method.fast_responded for method in self.server.methods)
 
 
 def revoke_role(served: Served) -> None:
@@ -94,7 +94,7 @@ def change_password(served: Served) -> None:
 
 
 def wait_for_its_end(served: Served) -> None:
-    served.life.clock.now += 302.0
+    served.harness.clock.now += 302.0
 
 
 def disable(served: Served) -> None:
@@ -134,8 +134,8 @@ def test_an_auth_change_applies_to_the_next_request(
 ) -> None:
     async def scenario(certificate: str, expected: tuple[int, str]) -> None:
         tls = TlsConfig(client_cert_auth=bool(certificate))
-        async with running(tmp_path / (certificate or "token"), client_tls=tls) as life:
-            served = Served(life, certificate=certificate)
+        async with running(tmp_path / (certificate or "token"), client_tls=tls) as harness:
+            served = Served(harness, certificate=certificate)
             assert [await served.ask(name) for _ in range(3)] == [OK] * 3
             # Who was known already was answered without a look at the token.
             assert served.answered_at_once() == (0 if name in ("put", "txn that writes") else 2)
@@ -151,14 +151,14 @@ def test_write_permission_is_checked_again_at_apply(tmp_path: Path, name: str) -
     """etcd authApplierV3: a request with an older auth revision is refused, whatever has changed."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            served = Served(life)
+        async with running(tmp_path) as harness:
+            served = Served(harness)
             assert await served.ask(name) == OK
-            revision = life.member.store.current_revision
+            revision = harness.member.store.current_revision
             in_flight = served.send(name)
             served.auth.add_role("another")
             assert await served.ended(in_flight) == OLD
-            assert life.member.store.current_revision == revision
+            assert harness.member.store.current_revision == revision
             assert await served.ask(name) == OK
 
     in_loop(scenario())
@@ -166,16 +166,16 @@ def test_write_permission_is_checked_again_at_apply(tmp_path: Path, name: str) -
 
 def test_a_batch_of_puts_skips_the_denied_ones(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            served = Served(life)
-            counts = life.member.applier.counts
+        async with running(tmp_path) as harness:
+            served = Served(harness)
+            counts = harness.member.applier.counts
             before = counts.puts, counts.put_bytes
             keys = (b"k1", b"x", b"k2", b"y", b"k3")
             puts = [rpc.PutRequest(key=key, value=b"v").SerializeToString() for key in keys]
             asked = [served.client.call("/etcdserverpb.KV/Put", raw, extra=served.extra) for raw in puts]
             results = [await served.ended(stream_id) for stream_id in asked]
             assert results == [OK, DENIED, OK, DENIED, OK]
-            assert life.member.store.current_revision == 4
+            assert harness.member.store.current_revision == 4
             assert (counts.puts - before[0], counts.put_bytes - before[1]) == (3, 9)
 
     in_loop(scenario())

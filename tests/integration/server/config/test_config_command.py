@@ -33,7 +33,7 @@ def _alone(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[None]:
 
 
 @pytest.fixture
-def room(monkeypatch: pytest.MonkeyPatch) -> types.ModuleType:
+def fake_main(monkeypatch: pytest.MonkeyPatch) -> types.ModuleType:
     """A stand-in for balsad.main whose member ends at once."""
     module = types.ModuleType("balsad.main")
 
@@ -57,7 +57,7 @@ def lines(text: str) -> list[dict[str, object]]:
     return [json.loads(line) for line in text.splitlines() if line.startswith("{")]
 
 
-def test_startup_logs_the_server_identity(room: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
+def test_startup_logs_the_server_identity(fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
     code = main(["etcd", "--name", "a"])
 
     logged = lines(capfd.readouterr().err)
@@ -73,13 +73,13 @@ def test_startup_logs_the_server_identity(room: types.ModuleType, capfd: pytest.
     assert logged[-1]["compiled"] in (True, False)
 
 
-def test_a_member_that_cannot_start(room: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_member_that_cannot_start(fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
     """Source: etcdmain.startEtcdOrProxyV2: in etcd's words, whatever it was that failed."""
 
     def serve(config: ServerConfig) -> int:
         raise StartError("listen tcp 127.0.0.1:2380: bind: address already in use")
 
-    room.serve = serve  # type: ignore[attr-defined]
+    fake_main.serve = serve  # type: ignore[attr-defined]
 
     assert main(["etcd"]) == 1
     logged = lines(capfd.readouterr().err)
@@ -98,7 +98,7 @@ def test_a_member_that_cannot_start(room: types.ModuleType, capfd: pytest.Captur
     ],
 )
 def test_invalid_settings_are_refused_before_anything_is_opened(
-    room: types.ModuleType, capfd: pytest.CaptureFixture[str], flag: str, reason: str
+    fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str], flag: str, reason: str
 ) -> None:
     served.clear()
 
@@ -108,7 +108,7 @@ def test_invalid_settings_are_refused_before_anything_is_opened(
 
 
 def test_the_contents_of_the_data_dir_are_logged(
-    room: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
+    fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     (tmp_path / "d" / "member").mkdir(parents=True)
     (tmp_path / "d" / "note").touch()
@@ -130,7 +130,7 @@ def test_the_contents_of_the_data_dir_are_logged(
     ],
 )
 def test_the_data_dir_selects_member_or_proxy(
-    room: types.ModuleType, tmp_path: Path, folder: str, flag: str, code: int
+    fake_main: types.ModuleType, tmp_path: Path, folder: str, flag: str, code: int
 ) -> None:
     """Source: etcdmain.startEtcdOrProxyV2: the flag decides only if the directory is of neither kind."""
     (tmp_path / "d" / folder).mkdir(parents=True)
@@ -139,7 +139,7 @@ def test_the_data_dir_selects_member_or_proxy(
 
 
 def test_a_data_dir_of_both_member_and_proxy(
-    room: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
+    fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     for directory in ("member", "proxy"):
         (tmp_path / "d" / directory).mkdir(parents=True)
@@ -149,7 +149,7 @@ def test_a_data_dir_of_both_member_and_proxy(
     assert error == "invalid datadir; both member and proxy directories exist"
 
 
-def test_a_log_file_that_cannot_be_opened(room: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_log_file_that_cannot_be_opened(fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str]) -> None:
     assert main(["etcd", "--log-outputs=no/log"]) == 1
     assert lines(capfd.readouterr().err)[-1]["error"] == (
         'couldn\'t open sink "no/log": open no/log: no such file or directory'
@@ -157,7 +157,7 @@ def test_a_log_file_that_cannot_be_opened(room: types.ModuleType, capfd: pytest.
 
 
 def test_logs_go_to_the_configured_outputs(
-    room: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
+    fake_main: types.ModuleType, capfd: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     main(["etcd", "--log-outputs=etcd.log", "--log-format=console", "--log-level=warn"])
 

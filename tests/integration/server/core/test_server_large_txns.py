@@ -44,8 +44,8 @@ def nested_puts(*last: rpc.RequestOp) -> rpc.TxnRequest:
     return request
 
 
-def api_of(life: Running) -> KvApi:
-    return KvApi(life.member.service, Interceptor(life.member.service))
+def api_of(harness: Running) -> KvApi:
+    return KvApi(harness.member.service, Interceptor(harness.member.service))
 
 
 def send(api: KvApi, raw: bytes) -> Any:
@@ -57,13 +57,13 @@ def send(api: KvApi, raw: bytes) -> Any:
 @pytest.mark.parametrize("suffix", [b"", UNKNOWN_FIELD], ids=["canonical", "unknown-field"])
 def test_readers_are_served_during_a_large_txn_and_see_no_partial_result(tmp_path: Path, suffix: bytes) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            store, first = life.member.store, new_call()
-            server_kit.put(life.member, first, rpc.PutRequest(key=b"k000", value=b"old"))
-            await life.answer(first)
+        async with running(tmp_path) as harness:
+            store, first = harness.member.store, new_call()
+            server_kit.put(harness.member, first, rpc.PutRequest(key=b"k000", value=b"old"))
+            await harness.answer(first)
             before = store.range(b"k", b"l").kvs
 
-            call = send(api_of(life), nested_puts().SerializeToString() + suffix)
+            call = send(api_of(harness), nested_puts().SerializeToString() + suffix)
             reads_during_writes = 0
             while call.status is None and store.current_revision == 2:
                 assert (store.range(b"k", b"l").kvs, store.get(b"k000"), store.get(b"k001")) == (
@@ -74,7 +74,7 @@ def test_readers_are_served_during_a_large_txn_and_see_no_partial_result(tmp_pat
                 reads_during_writes += store.head > store.current_revision
                 await asyncio.sleep(0)
 
-            response = rpc.TxnResponse.FromString((await life.answer(call)).messages[0])
+            response = rpc.TxnResponse.FromString((await harness.answer(call)).messages[0])
             assert reads_during_writes >= GROUPS - 1
             assert (response.header.revision, store.range(b"k", b"l").count) == (3, KEYS)
 
@@ -107,24 +107,24 @@ def test_follower_gets_the_same_result_as_in_one_piece(tmp_path: Path, last: tup
 )
 def test_invalid_txn_changes_nothing(tmp_path: Path, request_: rpc.TxnRequest, error: type[RequestError]) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            call = await life.answer(send(api_of(life), request_.SerializeToString()))
+        async with running(tmp_path) as harness:
+            call = await harness.answer(send(api_of(harness), request_.SerializeToString()))
 
             assert call.status == (error.code, error.message)
-            assert (life.member.store.head, life.member.store.is_apart) == (1, False)
+            assert (harness.member.store.head, harness.member.store.is_apart) == (1, False)
 
     in_loop(scenario())
 
 
 def test_txn_interrupted_by_a_stop_is_applied_once_after_the_restart(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            send(api_of(life), nested_puts().SerializeToString())
-            while life.member.store.head == 1:
+        async with running(tmp_path) as harness:
+            send(api_of(harness), nested_puts().SerializeToString())
+            while harness.member.store.head == 1:
                 await asyncio.sleep(0)
-            life.member.driver.steps.stopped = True
-        async with running(tmp_path) as life:
-            store = life.member.store
+            harness.member.driver.steps.stopped = True
+        async with running(tmp_path) as harness:
+            store = harness.member.store
             assert (store.current_revision, store.range(b"k", b"l").count) == (2, KEYS)
             assert store.meta(b"k000") == (2, 0, 2, 1)
 

@@ -15,12 +15,12 @@ def test_no_checkpoint_follows_the_clear_of_a_renewal(tmp_path: Path) -> None:
     """The next leader would use that checkpoint, and expire the lease before its renewed TTL has passed."""
 
     async def scenario() -> None:
-        async with running(tmp_path, enable_lease_checkpoint=True) as life:
-            member = life.member
+        async with running(tmp_path, enable_lease_checkpoint=True) as harness:
+            member = harness.member
             checkpoints = member.service.lease_checkpoints
             results = []
             member.proposals.propose("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=10**9), results.append)
-            await life.until(lambda: results, "the grant")
+            await harness.until(lambda: results, "the grant")
             lease = member.lessor.lookup(5)
             due_times = itertools.count(time.monotonic() + CHECKPOINT_INTERVAL_S, CHECKPOINT_INTERVAL_S + 1)
 
@@ -28,38 +28,40 @@ def test_no_checkpoint_follows_the_clear_of_a_renewal(tmp_path: Path) -> None:
                 checkpoints.check(next(due_times))
                 return lease.remaining_ttl_s > 0
 
-            await life.until(is_checkpointed, "a checkpoint")
+            await harness.until(is_checkpointed, "a checkpoint")
 
             checkpoints.clear(5, results.append)
             checkpoints.check(next(due_times))
-            await life.until(lambda: len(results) == 2 and not member.driver.waiting, "the clear")
+            await harness.until(lambda: len(results) == 2 and not member.driver.waiting, "the clear")
 
             assert (results[1], lease.remaining_ttl_s) == (None, 0)
-            await life.until(is_checkpointed, "a checkpoint after the renewal")
+            await harness.until(is_checkpointed, "a checkpoint after the renewal")
 
     in_loop(scenario())
 
 
 def test_no_checkpoint_follows_a_clear_that_timed_out_and_is_applied_later(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, enable_lease_checkpoint=True) as life:
-            member, results = life.member, []
+        async with running(tmp_path, enable_lease_checkpoint=True) as harness:
+            member, results = harness.member, []
             checkpoints = member.service.lease_checkpoints
             member.proposals.propose("lease_grant", rpc.LeaseGrantRequest(ID=5, TTL=10**9), results.append)
-            await life.until(lambda: results, "the grant")
+            await harness.until(lambda: results, "the grant")
             member.driver.node.hold_applying(True)
             checkpoints.clear(5, results.append)
             member.driver.drain()
-            life.clock.now += CHECKPOINT_INTERVAL_S + 1
+            harness.clock.now += CHECKPOINT_INTERVAL_S + 1
             member.driver.tick()
             assert results[1] is not None
 
-            checkpoints.check(life.clock.now)
+            checkpoints.check(harness.clock.now)
 
             assert not member.driver.waiting
             member.driver.node.hold_applying(False)
-            await life.until(lambda: member.applier.applied_index == member.driver.node.committed, "the clear")
-            life.clock.now += CHECKPOINT_INTERVAL_S + 1
-            await life.until(lambda: member.lessor.lookup(5).remaining_ttl_s, "a checkpoint once the clear is applied")
+            await harness.until(lambda: member.applier.applied_index == member.driver.node.committed, "the clear")
+            harness.clock.now += CHECKPOINT_INTERVAL_S + 1
+            await harness.until(
+                lambda: member.lessor.lookup(5).remaining_ttl_s, "a checkpoint once the clear is applied"
+            )
 
     in_loop(scenario())

@@ -38,15 +38,15 @@ ASKED = [
 ]
 
 
-async def filled(life: Running) -> None:
+async def filled(harness: Running) -> None:
     for number in range(KEYS):
         call = new_call()
         key = b"k%03d" % (number * 11 % KEYS)
-        server_kit.put(life.member, call, rpc.PutRequest(key=key, value=b"%d" % (number % 13)))
-        await life.answer(call)
+        server_kit.put(harness.member, call, rpc.PutRequest(key=key, value=b"%d" % (number % 13)))
+        await harness.answer(call)
 
 
-async def write(life: Running) -> None:
+async def write(harness: Running) -> None:
     for request in (
         rpc.DeleteRangeRequest(key=b"k100", range_end=b"k500"),
         rpc.PutRequest(key=b"k300", value=b"new"),
@@ -54,15 +54,15 @@ async def write(life: Running) -> None:
     ):
         call = new_call()
         what = "put" if isinstance(request, rpc.PutRequest) else "delete_range"
-        server_kit.serve(life.member, what, call, request)
-        await life.answer(call)
+        server_kit.serve(harness.member, what, call, request)
+        await harness.answer(call)
 
 
 def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=3600.0) as life:
-            await filled(life)
-            service = life.member.service
+        async with running(tmp_path, backend_batch_interval_s=3600.0) as harness:
+            await filled(harness)
+            service = harness.member.service
             api = KvApi(service, Interceptor(service))
             api._long.keys_min = 100
             api._long.at_once = SLICE
@@ -85,7 +85,7 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
                     api.range(call.given, request.SerializeToString())
                     assert call.status is None
                     calls.append((call, wanted))
-            writing = asyncio.ensure_future(write(life))
+            writing = asyncio.ensure_future(write(harness))
             while any(call.status is None for call, _ in calls):
                 turns += 1
                 assert turns < 10_000
@@ -101,7 +101,7 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
             # Now that it has changed, the same bytes are answered anew.
             call = new_call()
             api.range(call.given, ASKED[0].SerializeToString())
-            await life.answer(call)
+            await harness.answer(call)
             response = rpc.RangeResponse.FromString(call.messages[0])
             assert response.count == KEYS - 400 + 2
 
@@ -110,9 +110,9 @@ def test_long_ranges_take_turns_and_say_what_was_there(tmp_path: Path, monkeypat
 
 def test_short_ranges_and_known_counts_are_answered_at_once(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            service = life.member.service
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            service = harness.member.service
             api = KvApi(service, Interceptor(service))
             api._long.keys_min = 100
             for request in (
@@ -134,7 +134,7 @@ def test_short_ranges_and_known_counts_are_answered_at_once(tmp_path: Path) -> N
                 call = new_call()
                 request = rpc.RangeRequest(key=b"\0", range_end=b"\0", revision=revision)
                 api.range(call.given, request.SerializeToString())
-                await life.answer(call)
+                await harness.answer(call)
                 assert word in call.status[1]
 
     in_loop(scenario())
@@ -142,9 +142,9 @@ def test_short_ranges_and_known_counts_are_answered_at_once(tmp_path: Path) -> N
 
 def test_an_abandoned_range_is_cancelled(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            service = life.member.service
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            service = harness.member.service
             large = LargeResponseCache(service.parts.store, service.parts.header)
             long = LongRanges(service, large)
             long.at_once = SLICE
@@ -168,9 +168,9 @@ def test_page_is_read_in_slices_if_the_database_exceeds_the_page_cache(
     request = rpc.RangeRequest(key=b"k", range_end=b"l", limit=500, revision=KEYS, serializable=True)
 
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=3600.0) as life:
-            await filled(life)
-            service, call, iterations = life.member.service, new_call(), 0
+        async with running(tmp_path, backend_batch_interval_s=3600.0) as harness:
+            await filled(harness)
+            service, call, iterations = harness.member.service, new_call(), 0
             KvApi(service, Interceptor(service)).range(call.given, request.SerializeToString())
             while call.status is None:
                 iterations += 1

@@ -43,8 +43,8 @@ ASKED = [
 ]
 
 
-def api_of(life: Running) -> KvApi:
-    service = life.member.service
+def api_of(harness: Running) -> KvApi:
+    service = harness.member.service
     api = KvApi(service, Interceptor(service))
     api._long.keys_min = 100
     api._long.at_once = SLICE
@@ -53,10 +53,10 @@ def api_of(life: Running) -> KvApi:
 
 def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=3600.0) as life:
-            await filled(life)
-            service = life.member.service
-            api = api_of(life)
+        async with running(tmp_path, backend_batch_interval_s=3600.0) as harness:
+            await filled(harness)
+            service = harness.member.service
+            api = api_of(harness)
             steps: list[int] = []
             turns = 0
             step = RangeJob.step
@@ -76,7 +76,7 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
                 api.txn(call.given, request.SerializeToString())
                 assert call.status is None
                 calls.append((call, wanted))
-            writing = asyncio.ensure_future(write(life))
+            writing = asyncio.ensure_future(write(harness))
             while any(call.status is None for call, _ in calls):
                 turns += 1
                 assert turns < 10_000
@@ -90,7 +90,7 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
             # The revision has moved on, for whoever asks now.
             call = new_call()
             api.txn(call.given, ASKED[0].SerializeToString())
-            await life.answer(call)
+            await harness.answer(call)
             response = rpc.TxnResponse.FromString(call.messages[0])
             assert response.responses[0].response_range.count == KEYS - 400 + 2
             assert response.header.revision == service.parts.store.current_revision
@@ -100,27 +100,27 @@ def test_a_sliced_txn_equals_an_atomic_one(tmp_path: Path, monkeypatch: pytest.M
 
 def test_a_txn_finishes_reading_before_a_compaction_removes_its_revision(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            service = life.member.service
-            api = api_of(life)
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            service = harness.member.service
+            api = api_of(harness)
             request = ASKED[2]
             wanted = execute.read(
                 service.parts.store, txn_of(request), service.parts.header.at, service.driver.applier.counts
             )
             call = new_call()
             api.txn(call.given, request.SerializeToString())
-            await write(life)
+            await write(harness)
             compacting = new_call()
             service.compact(compacting.given, rpc.CompactionRequest(revision=service.parts.store.current_revision))
-            await life.answer(compacting)
-            await life.answer(call)
+            await harness.answer(compacting)
+            await harness.answer(call)
             assert call.messages == [wanted]
             assert service.parts.store.range_jobs == []
             # And afterwards it is refused, at once.
             late = new_call()
             api.txn(late.given, request.SerializeToString())
-            await life.answer(late)
+            await harness.answer(late)
             assert "compacted" in late.status[1]
             assert service.parts.store.range_jobs == []
 
@@ -129,16 +129,16 @@ def test_a_txn_finishes_reading_before_a_compaction_removes_its_revision(tmp_pat
 
 def test_an_abandoned_txn_is_cancelled(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            api = api_of(life)
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            api = api_of(harness)
             call = new_call()
             api.txn(call.given, ASKED[0].SerializeToString())
-            assert len(life.member.store.range_jobs) == 3
+            assert len(harness.member.store.range_jobs) == 3
             call.given.on_gone()
             for _ in range(5):
                 await asyncio.sleep(0)
-            assert life.member.store.range_jobs == []
+            assert harness.member.store.range_jobs == []
             assert call.messages == []
 
     in_loop(scenario())
@@ -146,10 +146,10 @@ def test_an_abandoned_txn_is_cancelled(tmp_path: Path) -> None:
 
 def test_short_txns_are_answered_immediately(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            service = life.member.service
-            api = api_of(life)
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            service = harness.member.service
+            api = api_of(harness)
             for request in (
                 rpc.TxnRequest(success=[ranged(key=b"k000", range_end=b"k050")]),
                 rpc.TxnRequest(success=[ranged(count_only=True)] * 50),
@@ -167,16 +167,16 @@ def test_short_txns_are_answered_immediately(tmp_path: Path) -> None:
 
 def test_sliced_compares_equal_atomic_ones(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            member, api = life.member, api_of(life)
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            member, api = harness.member, api_of(harness)
             spans = [(b"k", b"l"), (b"x", b"y"), (b"k001", b""), (b"x", b"")]
             for target, result, (key, end) in itertools.product(range(5), range(4), spans):
                 compare = rpc.Compare(key=key, range_end=end, target=target, result=result)
                 request = rpc.TxnRequest(compare=[compare], success=[ranged()], failure=[ranged(revision=1 << 40)])
                 call = new_call()
                 api.txn(call.given, request.SerializeToString())
-                await life.until(lambda call=call: call.status)
+                await harness.until(lambda call=call: call.status)
                 try:
                     wanted = execute.read(
                         member.store, txn_of(request), member.applier.header.at, member.applier.counts
@@ -192,9 +192,9 @@ def test_sliced_compares_equal_atomic_ones(tmp_path: Path) -> None:
 
 def test_the_ranges_of_a_long_write_equal_atomic_ones(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await filled(life)
-            store = life.member.store
+        async with running(tmp_path) as harness:
+            await filled(harness)
+            store = harness.member.store
             txn = store.write_apart()
             for number in range(sliced.KEYS_AT_ONCE):
                 txn.put(b"k5-%d" % number, b"%d" % (number % 7))

@@ -31,9 +31,9 @@ from tests.kit.fakes.bolt_disks import MappingDisk
 from tests.kit.fakes.memory_disk import PowerCut
 
 
-def put(life: Running, key: bytes, value: bytes) -> FakeCall:
+def put(harness: Running, key: bytes, value: bytes) -> FakeCall:
     call: FakeCall = new_call()
-    server_kit.put(life.member, call, rpc.PutRequest(key=key, value=value))
+    server_kit.put(harness.member, call, rpc.PutRequest(key=key, value=value))
     return call
 
 
@@ -47,14 +47,14 @@ class Letters(NoPeers):
         self.sent += messages
 
 
-def ask(life: Running, method: str, request: Any) -> FakeCall:
+def ask(harness: Running, method: str, request: Any) -> FakeCall:
     call: FakeCall = new_call()
-    server_kit.serve(life.member, method, call, request)
+    server_kit.serve(harness.member, method, call, request)
     return call
 
 
-def value_at(life: Running, key: bytes) -> bytes | None:
-    raw = life.member.store.get(key)
+def value_at(harness: Running, key: bytes) -> bytes | None:
+    raw = harness.member.store.get(key)
     return None if raw is None else kv_pb2.KeyValue.FromString(raw).value
 
 
@@ -69,31 +69,31 @@ class Client:
         self.open: dict[bytes, bytes | None] = {}
         self.revision = 0
         self.asked: Any = None
-        self.is_told = False
+        self.is_confirmed = False
 
     def flush(self) -> None:
         """What the member has answered leaves it now."""
         if self.asked is not None and self.asked.status:
-            self.is_told = True
+            self.is_confirmed = True
 
-    async def work(self, life: Running, disk: MappingDisk) -> None:
-        service = life.member.service
-        life.flush = self.flush
+    async def work(self, harness: Running, disk: MappingDisk) -> None:
+        service = harness.member.service
+        harness.flush = self.flush
         for number in range(40):
             key = b"k%d" % (number % 9)
             value = b"v%d" % number
             if number % 8 == 5:
                 self.open = {key: value, b"twin": value}
                 ops = [rpc.RequestOp(request_put=rpc.PutRequest(key=open_key, value=value)) for open_key in self.open]
-                call = ask(life, "txn", rpc.TxnRequest(success=ops))
+                call = ask(harness, "txn", rpc.TxnRequest(success=ops))
             elif number % 8 == 7:
                 self.open = {key: None}
-                call = ask(life, "delete_range", rpc.DeleteRangeRequest(key=key))
+                call = ask(harness, "delete_range", rpc.DeleteRangeRequest(key=key))
             else:
                 self.open = {key: value}
-                call = put(life, key, value)
-            self.asked, self.is_told = call, False
-            if not await self.wait(life, disk, lambda: self.is_told):
+                call = put(harness, key, value)
+            self.asked, self.is_confirmed = call, False
+            if not await self.wait(harness, disk, lambda: self.is_confirmed):
                 return
             assert call.status is not None
             assert call.status[0] == 0
@@ -103,36 +103,36 @@ class Client:
             done: list[bool] = []
             if number in (10, 30):
                 request = rpc.CompactionRequest(revision=self.revision - 3, physical=True)
-                call = ask(life, "compact", request)
-                if not await self.wait(life, disk, lambda call=call: call.status):
+                call = ask(harness, "compact", request)
+                if not await self.wait(harness, disk, lambda call=call: call.status):
                     return
             elif number == 20:
                 service.defrags.start(lambda done=done: done.append(True), lambda text: None)
-                if not await self.wait(life, disk, lambda done=done: done):
+                if not await self.wait(harness, disk, lambda done=done: done):
                     return
             elif number % 6 == 0:
                 service.parts.commits.commit_then(lambda done=done: done.append(True))
-                if not await self.wait(life, disk, lambda done=done: done):
+                if not await self.wait(harness, disk, lambda done=done: done):
                     return
 
-    async def wait(self, life: Running, disk: MappingDisk, happened: Callable[[], Any]) -> bool:
+    async def wait(self, harness: Running, disk: MappingDisk, happened: Callable[[], Any]) -> bool:
         """False when the power went first."""
         loop = asyncio.get_running_loop()
         give_up = loop.time() + WAIT_S
         while not happened():
-            if 0 <= disk.cut_at <= disk.operations or life.failures:
+            if 0 <= disk.cut_at <= disk.operations or harness.failures:
                 return False
             assert loop.time() < give_up
             await asyncio.sleep(0)
         return True
 
-    def check(self, life: Running) -> None:
-        actual = {key: value_at(life, key) for key in {*self.acked, *self.open}}
+    def check(self, harness: Running) -> None:
+        actual = {key: value_at(harness, key) for key in {*self.acked, *self.open}}
         wanted = {key: self.acked.get(key) for key in actual}
         if actual != wanted:
             assert self.open
             assert actual == {**wanted, **self.open}
-        assert life.member.store.current_revision >= self.revision
+        assert harness.member.store.current_revision >= self.revision
 
 
 FIELDS: dict[str, Any] = {"snapshot_count": 5, "snapshot_catchup_entries": 2, "backend_batch_interval_s": 3600.0}
@@ -149,24 +149,24 @@ async def live_until(cut_at: int, seed: int) -> int:
     disk.makedirs("/d")
     disk.sync_dir("/")
     client = Client()
-    life = Running(config_of("/d", **FIELDS), disk, None)
-    life.start()
-    await life.until(lambda: life.ready)
+    harness = Running(config_of("/d", **FIELDS), disk, None)
+    harness.start()
+    await harness.until(lambda: harness.ready)
     before = disk.operations
     if cut_at >= 0:
         disk.cut_at = before + cut_at
     with contextlib.suppress(PowerCut):
-        await client.work(life, disk)
+        await client.work(harness, disk)
     steps = disk.operations - before
-    life.vanish()
+    harness.vanish()
     again = disk.restart(random.Random(seed))
-    async with running("/d", disk=again, **FIELDS) as life:
-        client.check(life)
-        call = await life.answer(put(life, b"after", b"1"))
+    async with running("/d", disk=again, **FIELDS) as harness:
+        client.check(harness)
+        call = await harness.answer(put(harness, b"after", b"1"))
         assert call.status == (0, "")
-    async with running("/d", disk=again, **FIELDS) as life:
-        client.check(life)
-        assert value_at(life, b"after") == b"1"
+    async with running("/d", disk=again, **FIELDS) as harness:
+        client.check(harness)
+        assert value_at(harness, b"after") == b"1"
     return steps
 
 
@@ -193,17 +193,17 @@ def test_no_acknowledged_write_is_lost_on_a_power_cut_at_any_point() -> None:
 
 def test_a_member_bootstraps_serves_and_restarts(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            service = life.member.service
+        async with running(tmp_path) as harness:
+            service = harness.member.service
             assert (service.driver.leader, service.is_learner) == (service.member_id, False)
             first = (service.member_id, service.cluster_id)
-            await life.until(lambda: service.cluster_version == "3.5.0", "the cluster version")
+            await harness.until(lambda: service.cluster_version == "3.5.0", "the cluster version")
             assert [member.name for member in service.members()] == ["default"]
-            await life.answer(put(life, b"a", b"1"))
-        async with running(tmp_path, name="renamed", initial_cluster="whatever=http://127.0.0.1:9") as life:
-            service = life.member.service
+            await harness.answer(put(harness, b"a", b"1"))
+        async with running(tmp_path, name="renamed", initial_cluster="whatever=http://127.0.0.1:9") as harness:
+            service = harness.member.service
             assert (service.member_id, service.cluster_id) == first
-            assert value_at(life, b"a") == b"1"
+            assert value_at(harness, b"a") == b"1"
             assert service.cluster_version == "3.5.0"
             assert [member.name for member in service.members()] == ["renamed"]
 
@@ -214,8 +214,8 @@ def test_a_member_does_not_vote_before_it_has_started(tmp_path: Path) -> None:
     """Peer messages can arrive during the initial corruption check, and must not get a vote."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            await life.until(lambda: life.member.driver.leader, "a leader")
+        async with running(tmp_path) as harness:
+            await harness.until(lambda: harness.member.driver.leader, "a leader")
         member = Running(config_of(tmp_path), RealDisk(), None).member
         driver = member.driver
         driver.links = links = Letters()
@@ -239,48 +239,48 @@ def test_ten_thousand_puts_in_one_loop_iteration(tmp_path: Path) -> None:
     """One batch, one save; answered in order, each with its own revision."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            calls = [put(life, b"k%d" % (number % 100), b"%d" % number) for number in range(10_000)]
+        async with running(tmp_path) as harness:
+            calls = [put(harness, b"k%d" % (number % 100), b"%d" % number) for number in range(10_000)]
             assert all(call.status is None for call in calls)
-            await life.until(lambda: all(call.status for call in calls))
+            await harness.until(lambda: all(call.status for call in calls))
             revisions = [rpc.PutResponse.FromString(call.messages[0]).header.revision for call in calls]
             assert revisions == list(range(2, 10_002))
-            assert life.member.applier.counts.puts == 10_000
-        async with running(tmp_path) as life:
-            assert life.member.store.current_revision == 10_001
-            assert value_at(life, b"k99") == b"9999"
+            assert harness.member.applier.counts.puts == 10_000
+        async with running(tmp_path) as harness:
+            assert harness.member.store.current_revision == 10_001
+            assert value_at(harness, b"k99") == b"9999"
 
     in_loop(scenario())
 
 
 def test_a_full_db_raises_the_alarm_through_the_raft_log(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, quota_backend_bytes=100_000) as life:
-            member = life.member
+        async with running(tmp_path, quota_backend_bytes=100_000) as harness:
+            member = harness.member
             for number in range(100):
-                call = await life.answer(put(life, b"k", bytes(5_000)))
+                call = await harness.answer(put(harness, b"k", bytes(5_000)))
                 if call.status != (0, ""):
                     break
                 if number % 5 == 0:
                     member.booted.backend.commit()
             assert call.status == (8, "etcdserver: mvcc: database space exceeded")
             assert member.alarms.nospace  # raised before the refusal was told
-            refused = await life.answer(ask(life, "txn", rpc.TxnRequest(success=[put_op()])))
+            refused = await harness.answer(ask(harness, "txn", rpc.TxnRequest(success=[put_op()])))
             assert refused.status == (8, "etcdserver: mvcc: database space exceeded")
-        async with running(tmp_path, quota_backend_bytes=100_000) as life:
-            assert life.member.alarms.nospace
-            service = life.member.service
-            revision = life.member.store.current_revision
+        async with running(tmp_path, quota_backend_bytes=100_000) as harness:
+            assert harness.member.alarms.nospace
+            service = harness.member.service
+            revision = harness.member.store.current_revision
             request = rpc.CompactionRequest(revision=revision, physical=True)
-            call = await life.answer(ask(life, "compact", request))
+            call = await harness.answer(ask(harness, "compact", request))
             assert rpc.CompactionResponse.FromString(call.messages[0]).header.revision == revision
             done: list[bool] = []
             service.defrags.start(lambda: done.append(True), lambda text: None)
-            await life.until(lambda: done)
-            assert life.member.booted.backend.size < 60_000
+            await harness.until(lambda: done)
+            assert harness.member.booted.backend.size < 60_000
             off = rpc.AlarmRequest(action=2, memberID=service.member_id, alarm=1)  # type: ignore[arg-type]
-            await life.answer(ask(life, "alarm", off))
-            assert (await life.answer(put(life, b"k", b"1"))).status == (0, "")
+            await harness.answer(ask(harness, "alarm", off))
+            assert (await harness.answer(put(harness, b"k", b"1"))).status == (0, "")
 
     in_loop(scenario())
 
@@ -294,24 +294,24 @@ def test_leases_expire_through_the_raft_log(tmp_path: Path) -> None:
 
     async def scenario() -> None:
         clock = Clock()
-        async with running(tmp_path, clock=clock) as life:
-            service = life.member.service
+        async with running(tmp_path, clock=clock) as harness:
+            service = harness.member.service
             calls = []
             for lease_id in range(1, 101):
                 call = new_call()
                 service.lease_grant(call.given, rpc.LeaseGrantRequest(ID=lease_id, TTL=10))
                 calls.append(call)
-            await life.until(lambda: all(call.status for call in calls))
+            await harness.until(lambda: all(call.status for call in calls))
             for lease_id in range(1, 101):
                 request = rpc.PutRequest(key=b"k%03d" % lease_id, value=b"1", lease=lease_id)
-                calls.append(ask(life, "put", request))
-            await life.until(lambda: all(call.status for call in calls))
+                calls.append(ask(harness, "put", request))
+            await harness.until(lambda: all(call.status for call in calls))
             clock.now += 5
             service.parts.lessor.renew(7, clock.now)
             clock.now += 6
-            await life.until(lambda: len(service.parts.lessor) == 1, "the end of the leases")
+            await harness.until(lambda: len(service.parts.lessor) == 1, "the end of the leases")
             assert [kv_pb2.KeyValue.FromString(kv).key for kv in service.parts.store.range(b"k", b"l").kvs] == [b"k007"]
-            assert life.member.lease_expiry.expired_total == 99
+            assert harness.member.lease_expiry.expired_total == 99
 
     in_loop(scenario())
 
@@ -319,26 +319,26 @@ def test_leases_expire_through_the_raft_log(tmp_path: Path) -> None:
 def test_lease_ttls_are_reset_after_a_restart(tmp_path: Path) -> None:
     async def scenario() -> None:
         clock = Clock()
-        async with running(tmp_path, clock=clock) as life:
+        async with running(tmp_path, clock=clock) as harness:
             call = new_call()
-            life.member.service.lease_grant(call.given, rpc.LeaseGrantRequest(ID=7, TTL=50))
-            await life.answer(call)
+            harness.member.service.lease_grant(call.given, rpc.LeaseGrantRequest(ID=7, TTL=50))
+            await harness.answer(call)
             clock.now += 45
-        async with running(tmp_path, clock=clock, election_timeout_ms=1000, heartbeat_interval_ms=100) as life:
+        async with running(tmp_path, clock=clock, election_timeout_ms=1000, heartbeat_interval_ms=100) as harness:
             # The whole time again, and an election's time for clients to find the new leader.
-            assert life.member.lessor.remaining(7, clock.now) == 51
+            assert harness.member.lessor.remaining(7, clock.now) == 51
 
     in_loop(scenario())
 
 
 def test_generated_lease_ids_are_positive_and_distinct(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             lease_ids = set()
             for _ in range(20):
                 call = new_call()
-                life.member.service.lease_grant(call.given, rpc.LeaseGrantRequest(TTL=50))
-                response = rpc.LeaseGrantResponse.FromString((await life.answer(call)).messages[0])
+                harness.member.service.lease_grant(call.given, rpc.LeaseGrantRequest(TTL=50))
+                response = rpc.LeaseGrantResponse.FromString((await harness.answer(call)).messages[0])
                 lease_ids.add(response.ID)
             assert len(lease_ids) == 20
             assert min(lease_ids) > 0
@@ -353,10 +353,10 @@ def test_a_field_of_another_type_does_not_reach_the_log(tmp_path: Path) -> None:
     """Here it counts as unknown; etcd would not read the entry at all, and members would differ."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             raw = b"\x0a\x01a\x12\x01b\x1a\x01x"  # lease as bytes
-            await life.answer(ask(life, "put", rpc.PutRequest.FromString(raw)))
-            log = life.member.booted.log_storage
+            await harness.answer(ask(harness, "put", rpc.PutRequest.FromString(raw)))
+            log = harness.member.booted.log_storage
             entry = log.entries(log.last_index(), log.last_index() + 1)[0]
             assert b"\x22\x06\x0a\x01a\x12\x01b" in entry.data
             assert b"\x1a" not in entry.data
@@ -380,16 +380,16 @@ def test_the_deepest_accepted_txn_is_replayed_after_a_restart(tmp_path: Path) ->
     check_txn(txn_of(nested(NESTED_MAX)), 128)
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            call = await life.answer(ask(life, "txn", nested(NESTED_MAX)))
+        async with running(tmp_path) as harness:
+            call = await harness.answer(ask(harness, "txn", nested(NESTED_MAX)))
             assert call.status == (0, "")
         db = Backend.open(RealDisk(), str(tmp_path / "data/member/snap/db"))
         schema.write_consistent_index(db, 1, 1)  # so that the entry is applied again
         for key, _ in db.scan(schema.KEY, b"", None):
             db.delete(schema.KEY, key)
         db.close()
-        async with running(tmp_path) as life:
-            assert value_at(life, b"a") is not None
+        async with running(tmp_path) as harness:
+            assert value_at(harness, b"a") is not None
 
     in_loop(scenario())
 
@@ -405,24 +405,24 @@ def test_the_log_is_compacted_and_old_files_are_purged(tmp_path: Path) -> None:
             "max_snapshots": 2,
             "max_wals": 2,
         }
-        async with running(tmp_path, **fields) as life:
-            member = life.member
+        async with running(tmp_path, **fields) as harness:
+            member = harness.member
             snap, wal = tmp_path / "data/member/snap", tmp_path / "data/member/wal"
             for number in range(150):
-                await life.answer(put(life, b"k%d" % number, bytes(2_000)))
-            await life.until(lambda: len(list(snap.glob("*.snap"))) >= 5, "snapshots")
-            await life.until(lambda: member.booted.log_storage.first_index() > 100, "the cut of the log")
-            await life.until(lambda: member.snapshots.is_idle, "the end of the last one")
+                await harness.answer(put(harness, b"k%d" % number, bytes(2_000)))
+            await harness.until(lambda: len(list(snap.glob("*.snap"))) >= 5, "snapshots")
+            await harness.until(lambda: member.booted.log_storage.first_index() > 100, "the cut of the log")
+            await harness.until(lambda: member.snapshots.is_idle, "the end of the last one")
             assert len(list(wal.glob("*.wal"))) > 3
             member.snapshots.purge()
             assert len(list(snap.glob("*.snap"))) == 2
             # One may still be held, because the snapshot lies in it.
             assert len(list(wal.glob("*.wal"))) <= 3
         newest = sorted(path.name for path in snap.glob("*.snap"))[-1]
-        async with running(tmp_path, **fields) as life:
-            assert life.member.booted.snapshot_index == int(newest[17:33], 16)
-            assert life.member.store.current_revision == 151
-            assert value_at(life, b"k0") == bytes(2_000)
+        async with running(tmp_path, **fields) as harness:
+            assert harness.member.booted.snapshot_index == int(newest[17:33], 16)
+            assert harness.member.store.current_revision == 151
+            assert value_at(harness, b"k0") == bytes(2_000)
 
     in_loop(scenario())
     assert PURGE_INTERVAL_S == 30.0
@@ -430,12 +430,12 @@ def test_the_log_is_compacted_and_old_files_are_purged(tmp_path: Path) -> None:
 
 def test_no_limit_keeps_all_files(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, snapshot_count=3, max_snapshots=0, max_wals=0) as life:
+        async with running(tmp_path, snapshot_count=3, max_snapshots=0, max_wals=0) as harness:
             for number in range(40):
-                await life.answer(put(life, b"k%d" % number, b"1"))
+                await harness.answer(put(harness, b"k%d" % number, b"1"))
             snap = tmp_path / "data/member/snap"
-            await life.until(lambda: len(list(snap.glob("*.snap"))) >= 8, "snapshots")
-            life.member.snapshots.purge()
+            await harness.until(lambda: len(list(snap.glob("*.snap"))) >= 8, "snapshots")
+            harness.member.snapshots.purge()
             assert len(list(snap.glob("*.snap"))) >= 8
 
     in_loop(scenario())
@@ -447,9 +447,9 @@ def test_the_db_is_never_behind_the_snapshot(tmp_path: Path) -> None:
     async def scenario() -> None:
         disk = MappingDisk()
         disk.makedirs("/d")
-        async with running("/d", disk=disk, snapshot_count=4, backend_batch_interval_s=3600.0) as life:
+        async with running("/d", disk=disk, snapshot_count=4, backend_batch_interval_s=3600.0) as harness:
             for number in range(30):
-                await life.answer(put(life, b"k%d" % number, b"1"))
+                await harness.answer(put(harness, b"k%d" % number, b"1"))
                 for _ in range(number % 4):
                     await asyncio.sleep(0)
                 seen.append(disk.restart(random.Random(number)))
@@ -458,8 +458,8 @@ def test_the_db_is_never_behind_the_snapshot(tmp_path: Path) -> None:
     in_loop(scenario())
 
     async def poll(disk: MappingDisk, number: int) -> None:
-        async with running("/d", disk=disk) as life:
-            assert all(value_at(life, b"k%d" % key) == b"1" for key in range(number + 1))
+        async with running("/d", disk=disk) as harness:
+            assert all(value_at(harness, b"k%d" % key) == b"1" for key in range(number + 1))
 
     for number, disk in enumerate(seen):
         in_loop(poll(disk, number))
@@ -470,33 +470,33 @@ def test_the_db_is_never_behind_the_snapshot(tmp_path: Path) -> None:
 
 def test_stop_answers_all_requests_and_closes_all_files(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            first = await life.answer(put(life, b"a", b"1"))
-            last = put(life, b"b", b"1")
-            await life.member.stop()
+        async with running(tmp_path) as harness:
+            first = await harness.answer(put(harness, b"a", b"1"))
+            last = put(harness, b"b", b"1")
+            await harness.member.stop()
             assert first.status == (0, "")
             assert last.status == (14, "etcdserver: server stopped")
-            await life.member.stop()
+            await harness.member.stop()
         # The files are free again, in the same process.
-        async with running(tmp_path) as life:
-            assert value_at(life, b"a") == b"1"
-            assert value_at(life, b"b") is None
+        async with running(tmp_path) as harness:
+            assert value_at(harness, b"a") == b"1"
+            assert value_at(harness, b"b") is None
 
     in_loop(scenario())
 
 
 def test_an_abandoned_member_sends_no_responses(tmp_path: Path) -> None:
     async def scenario() -> None:
-        life = Running(config_of(tmp_path), MappingDisk(), None)
-        life.start()
-        await life.until(lambda: life.ready)
-        call = put(life, b"a", b"1")
-        await life.member.abandon()
+        harness = Running(config_of(tmp_path), MappingDisk(), None)
+        harness.start()
+        await harness.until(lambda: harness.ready)
+        call = put(harness, b"a", b"1")
+        await harness.member.abandon()
         for _ in range(20):
             await asyncio.sleep(0)
         assert call.status is None
         with pytest.raises(Exception, match="server stopped"):
-            put(life, b"b", b"1")
+            put(harness, b"b", b"1")
 
     in_loop(scenario())
 
@@ -506,15 +506,15 @@ def test_a_member_that_fails_to_join_closes_its_files(tmp_path: Path) -> None:
     db = tmp_path / "data/member/snap/db"
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            life.member.booted.backend.put(schema.ALARM, b"\xff\xff", b"")
+        async with running(tmp_path) as harness:
+            harness.member.booted.backend.put(schema.ALARM, b"\xff\xff", b"")
         with pytest.raises(StorageError, match="bucket alarm"):
             Running(config_of(tmp_path), RealDisk(), None)
         backend = Backend.open(RealDisk(), str(db))
         backend.delete(schema.ALARM, b"\xff\xff")
         backend.close()
-        async with running(tmp_path) as life:
-            assert life.ready
+        async with running(tmp_path) as harness:
+            assert harness.ready
 
     in_loop(scenario())
 
@@ -524,10 +524,10 @@ def test_an_alarm_that_does_not_exist_is_not_proposed(tmp_path: Path, fields: di
     """A real etcd ends when it applies one, and again at every start."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
+        async with running(tmp_path) as harness:
             with pytest.raises(UnknownError, match="unknown alarm"):
-                life.member.service.alarm(new_call().given, rpc.AlarmRequest(**fields))  # type: ignore[arg-type]
-            assert not life.member.driver.waiting
+                harness.member.service.alarm(new_call().given, rpc.AlarmRequest(**fields))  # type: ignore[arg-type]
+            assert not harness.member.driver.waiting
 
     in_loop(scenario())
 

@@ -58,11 +58,11 @@ def alarm(action: int) -> rpc.AlarmRequest:
     return rpc.AlarmRequest(action=action, memberID=3, alarm=1)  # type: ignore[arg-type]
 
 
-async def ask(life: Running, field: str, request: Any) -> str:
+async def ask(harness: Running, field: str, request: Any) -> str:
     """The error of a request to the service, or ""."""
     call = new_call()
-    server_kit.serve(life.member, field, call, request)
-    return (await life.answer(call)).status[1]
+    server_kit.serve(harness.member, field, call, request)
+    return (await harness.answer(call)).status[1]
 
 
 @pytest.mark.parametrize("is_raised", [False, True])
@@ -70,19 +70,21 @@ def test_only_what_needs_space_is_refused_when_the_quota_is_used_up(is_raised: b
     """Before a request is proposed. Source: real etcd 3.5.36 and 3.7.4."""
 
     async def scenario() -> None:
-        async with running("/used-up", disk=MappingDisk()) as life:
-            assert await ask(life, "put", rpc.PutRequest(key=b"a")) == ""
-            assert await ask(life, "lease_grant", rpc.LeaseGrantRequest(ID=1, TTL=100)) == ""
-            life.member.applier.quota.limit_bytes = 1
-            alarms = life.member.alarms
+        async with running("/used-up", disk=MappingDisk()) as harness:
+            assert await ask(harness, "put", rpc.PutRequest(key=b"a")) == ""
+            assert await ask(harness, "lease_grant", rpc.LeaseGrantRequest(ID=1, TTL=100)) == ""
+            harness.member.applier.quota.limit_bytes = 1
+            alarms = harness.member.alarms
             for case in cases(lease_id=1):
                 if case.field == "range":
                     continue
                 for raised in alarms.get():
-                    await ask(life, "alarm", rpc.AlarmRequest(action=2, memberID=raised.memberID, alarm=raised.alarm))
+                    await ask(
+                        harness, "alarm", rpc.AlarmRequest(action=2, memberID=raised.memberID, alarm=raised.alarm)
+                    )
                 if is_raised:
-                    await ask(life, "alarm", alarm(1))
-                assert await ask(life, case.field, case.request) == (NO_SPACE if case.needs_space else ""), case.name
+                    await ask(harness, "alarm", alarm(1))
+                assert await ask(harness, case.field, case.request) == (NO_SPACE if case.needs_space else ""), case.name
                 assert bool(alarms.get()) == (is_raised or case.needs_space), case.name
 
     in_loop(scenario())

@@ -28,18 +28,18 @@ from tests.kit.clusters.server_kit import Running, in_loop, new_call, running
 KEYS = 300
 
 
-async def filled(life: Running) -> None:
+async def filled(harness: Running) -> None:
     for number in range(KEYS):
         with_value = rpc.PutRequest(key=b"k%03d" % number, value=bytes(1000))
         call = new_call()
-        server_kit.put(life.member, call, with_value)
-        await life.answer(call)
+        server_kit.put(harness.member, call, with_value)
+        await harness.answer(call)
 
 
 def test_hashing_the_db_does_not_block_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=3600.0) as life:
-            backend = life.member.booted.backend
+        async with running(tmp_path, backend_batch_interval_s=3600.0) as harness:
+            backend = harness.member.booted.backend
             pages = 5 * digest.STEP_PAGES
             for number in range(4 * pages):
                 backend.put(b"key", b"%08d" % number, bytes(1000))
@@ -54,7 +54,9 @@ def test_hashing_the_db_does_not_block_the_event_loop(tmp_path: Path, monkeypatc
             monkeypatch.setattr(digest.ContentHashJob, "step", counted)
             call = new_call()
             turns = 0
-            MaintenanceApi(life.member.service, Interceptor(life.member.service)).hash(call.given, rpc.HashRequest())
+            MaintenanceApi(harness.member.service, Interceptor(harness.member.service)).hash(
+                call.given, rpc.HashRequest()
+            )
             while call.status is None:
                 turns += 1
                 await asyncio.sleep(0)
@@ -71,13 +73,13 @@ def test_a_snapshot_starts_from_the_last_commit_without_flushing_new_writes(tmp_
     """Nothing is written in the turn in which it begins, however much came in during the commit."""
 
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=3600.0) as life:
-            backend = life.member.booted.backend
+        async with running(tmp_path, backend_batch_interval_s=3600.0) as harness:
+            backend = harness.member.booted.backend
             call = new_call()
-            stream = MaintenanceApi(life.member.service, Interceptor(life.member.service)).snapshot(call.given)
+            stream = MaintenanceApi(harness.member.service, Interceptor(harness.member.service)).snapshot(call.given)
             stream.on_message(b"")
             backend.put(b"key", b"meanwhile", b"1")
-            await life.until(lambda: call.status, "the snapshot")
+            await harness.until(lambda: call.status, "the snapshot")
             assert b"".join(rpc.SnapshotResponse.FromString(part).blob for part in call.messages[:-1])
             assert backend.pending_ops == 1
 
@@ -89,8 +91,8 @@ def test_the_event_loop_does_not_block_on_the_wal_under_heavy_writes(tmp_path: P
     """An fdatasync of the WAL waits for other writes to the same disk, by this member or by a backup."""
 
     async def scenario() -> None:
-        async with running(tmp_path) as life:
-            wal, service = life.member.booted.wal, life.member.service
+        async with running(tmp_path) as harness:
+            wal, service = harness.member.booted.wal, harness.member.service
             # The disk is as quick as can be, so far.
             wal._syncer.choice = choice = SyncChoice(by_helper=False)
             choice.note(0.0001, 0.0)
@@ -100,16 +102,16 @@ def test_the_event_loop_does_not_block_on_the_wal_under_heavy_writes(tmp_path: P
                 service.defrags.start(lambda: done.append(True), lambda text: done.append(False))
             else:
                 MaintenanceApi(service, Interceptor(service)).snapshot(call.given).on_message(b"")
-            await life.until(lambda: not wal.is_inline, "the helper")
+            await harness.until(lambda: not wal.is_inline, "the helper")
 
             put = new_call()
-            server_kit.put(life.member, put, rpc.PutRequest(key=b"k", value=b"v"))
+            server_kit.put(harness.member, put, rpc.PutRequest(key=b"k", value=b"v"))
             service.driver.drain()
             assert put.status is None
-            await life.answer(put)
-            await life.until(lambda: done or call.status, what)
+            await harness.answer(put)
+            await harness.until(lambda: done or call.status, what)
             assert done in ([], [True])
-            assert life.failures == []
+            assert harness.failures == []
 
     in_loop(scenario())
 
@@ -119,8 +121,8 @@ def test_the_log_is_compacted_in_slices(tmp_path: Path, monkeypatch: pytest.Monk
 
     async def scenario() -> None:
         monkeypatch.setattr(snapshots, "ENTRIES_AT_ONCE", 10)
-        async with running(tmp_path, snapshot_count=KEYS - 50, snapshot_catchup_entries=5) as life:
-            log_storage = life.member.booted.log_storage
+        async with running(tmp_path, snapshot_count=KEYS - 50, snapshot_catchup_entries=5) as harness:
+            log_storage = harness.member.booted.log_storage
             began = log_storage.first_index()
             pieces: list[tuple[int, int]] = []
             turns = 0
@@ -142,9 +144,9 @@ def test_the_log_is_compacted_in_slices(tmp_path: Path, monkeypatch: pytest.Monk
                 def __getattr__(self, name: str) -> Any:
                     return getattr(log_storage, name)
 
-            monkeypatch.setattr(life.member.snapshots, "_log_storage", Counting())
-            await filled(life)
-            await life.until(lambda: len(log_storage._entries) < 70, "the cut of the log")
+            monkeypatch.setattr(harness.member.snapshots, "_log_storage", Counting())
+            await filled(harness)
+            await harness.until(lambda: len(log_storage._entries) < 70, "the cut of the log")
 
             assert len(pieces) >= (KEYS - 70) // 10
             assert len({turn for turn, _ in pieces}) == len(pieces), "two slices in one turn of the loop"
@@ -159,9 +161,9 @@ def test_puts_and_reads_continue_during_a_defragmentation(tmp_path: Path, monkey
 
     async def scenario() -> None:
         monkeypatch.setattr(defrag, "STEP_LEAVES", 1)
-        async with running(tmp_path, backend_batch_interval_s=0.002) as life:
-            await filled(life)
-            member = life.member
+        async with running(tmp_path, backend_batch_interval_s=0.002) as harness:
+            await filled(harness)
+            member = harness.member
             backend = member.booted.backend
             done: list[int] = []
             puts = 0
@@ -180,18 +182,18 @@ def test_puts_and_reads_continue_during_a_defragmentation(tmp_path: Path, monkey
                 call = new_call()
                 puts += 1
                 server_kit.put(member, call, rpc.PutRequest(key=b"during %d" % puts, value=bytes(500)))
-                await life.answer(call)
+                await harness.answer(call)
                 assert backend.database is before or not before._open
                 assert member.store.get(b"during %d" % puts) is not None
             assert -1 not in done
             # Half a hundred pages, each in a piece of its own, twice; puts come between.
             assert len(pieces) > 100
             assert len(set(pieces)) > 3
-            await life.until(lambda: not backend.pending_ops, "a commit after it")
-        async with running(tmp_path) as life:
+            await harness.until(lambda: not backend.pending_ops, "a commit after it")
+        async with running(tmp_path) as harness:
             for number in range(1, puts + 1):
-                assert life.member.store.get(b"during %d" % number) is not None
-            assert life.member.store.key_count == KEYS + puts
+                assert harness.member.store.get(b"during %d" % number) is not None
+            assert harness.member.store.key_count == KEYS + puts
 
     in_loop(scenario())
 
@@ -200,9 +202,9 @@ def test_no_commit_starts_until_the_defragmented_file_switch_is_durable(tmp_path
     """Until the directory is synced, a power cut may bring back the old file without the new commits."""
 
     async def scenario() -> None:
-        async with running(tmp_path, backend_batch_interval_s=0.001, backend_batch_limit=1) as life:
-            await filled(life)
-            backend = life.member.booted.backend
+        async with running(tmp_path, backend_batch_interval_s=0.001, backend_batch_limit=1) as harness:
+            await filled(harness)
+            backend = harness.member.booted.backend
             settled = threading.Event()
             settle = DefragJob._settle
 
@@ -214,19 +216,19 @@ def test_no_commit_starts_until_the_defragmented_file_switch_is_durable(tmp_path
                 patch.setattr(DefragJob, "_settle", late)
                 old = backend.database
                 done: list[bool] = []
-                life.member.service.defrags.start(lambda: done.append(True), lambda text: done.append(False))
-                await life.until(lambda: backend.database is not old, "the switch")
+                harness.member.service.defrags.start(lambda: done.append(True), lambda text: done.append(False))
+                await harness.until(lambda: backend.database is not old, "the switch")
                 commits = backend.commit_count
                 commit_counts: list[int] = []
-                life.member.commits.commit_then(lambda: commit_counts.append(backend.commit_count))
+                harness.member.commits.commit_then(lambda: commit_counts.append(backend.commit_count))
                 for number in range(20):
                     call = new_call()
-                    server_kit.put(life.member, call, rpc.PutRequest(key=b"%d" % number))
-                    await life.answer(call)
+                    server_kit.put(harness.member, call, rpc.PutRequest(key=b"%d" % number))
+                    await harness.answer(call)
                     await asyncio.sleep(0.001)
                 assert (backend.commit_count, commit_counts, done) == (commits, [], [])
                 settled.set()
-                await life.until(lambda: done == [True] and commit_counts, "the end")
+                await harness.until(lambda: done == [True] and commit_counts, "the end")
                 assert backend.commit_count > commits
 
     in_loop(scenario())
@@ -236,14 +238,14 @@ def test_stop_aborts_a_defragmentation(tmp_path: Path, monkeypatch: pytest.Monke
     async def scenario() -> None:
         monkeypatch.setattr(defrag, "STEP_LEAVES", 1)
         for turns in (0, 3, 10, 30):
-            async with running(tmp_path) as life:
-                await filled(life)
-                life.member.service.defrags.start(lambda: None, lambda text: None)
+            async with running(tmp_path) as harness:
+                await filled(harness)
+                harness.member.service.defrags.start(lambda: None, lambda text: None)
                 for _ in range(turns):
                     await asyncio.sleep(0)
             assert not list((tmp_path / "data/member/snap").glob("db.tmp*"))
-            async with running(tmp_path) as life:
-                assert life.member.store.key_count == KEYS
+            async with running(tmp_path) as harness:
+                assert harness.member.store.key_count == KEYS
 
     in_loop(scenario())
 
@@ -272,16 +274,16 @@ def test_snapshot_files_are_written_and_removed_in_a_thread(tmp_path: Path) -> N
             "max_snapshots": 2,
             "max_wals": 2,
         }
-        async with running(tmp_path, disk=disk, **fields) as life:
-            await filled(life)
+        async with running(tmp_path, disk=disk, **fields) as harness:
+            await filled(harness)
             snap, wal = tmp_path / "data/member/snap", tmp_path / "data/member/wal"
-            await life.until(lambda: len(list(snap.glob("*.snap"))) >= 5, "snapshots")
+            await harness.until(lambda: len(list(snap.glob("*.snap"))) >= 5, "snapshots")
 
             def is_purged() -> bool:
-                life.member.snapshots.begin_purge()
+                harness.member.snapshots.begin_purge()
                 return len(list(snap.glob("*.snap"))) <= 2 and len(list(wal.glob("*.wal"))) <= 4
 
-            await life.until(is_purged, "the purge")
+            await harness.until(is_purged, "the purge")
         assert {".snap", "purge.snap", "purge.wal"} <= disk.threads.keys()
         for what in (".snap", "purge.snap", "purge.wal"):
             assert threading.get_ident() not in disk.threads[what], what
@@ -294,18 +296,18 @@ def test_the_value_cache_has_the_configured_size(tmp_path: Path) -> None:
     assert loaded is not None and loaded.value_cache_bytes == 5000
 
     async def scenario() -> None:
-        async with running(tmp_path, value_cache_bytes=loaded.value_cache_bytes) as life:
-            await filled(life)
-            cache = life.member.store.cache
+        async with running(tmp_path, value_cache_bytes=loaded.value_cache_bytes) as harness:
+            await filled(harness)
+            cache = harness.member.store.cache
             assert 0 < cache.size <= cache.size_max == 5000
             assert sum(map(len, cache.kvs.values())) <= 5000
-        async with running(tmp_path, value_cache_bytes=0) as life:
+        async with running(tmp_path, value_cache_bytes=0) as harness:
             call = new_call()
-            server_kit.put(life.member, call, rpc.PutRequest(key=b"a", value=bytes(10)))
-            await life.answer(call)
-            assert not life.member.store.cache.kvs
-            assert life.member.store.get(b"k007") is not None
-            assert not life.member.store.cache.kvs
+            server_kit.put(harness.member, call, rpc.PutRequest(key=b"a", value=bytes(10)))
+            await harness.answer(call)
+            assert not harness.member.store.cache.kvs
+            assert harness.member.store.get(b"k007") is not None
+            assert not harness.member.store.cache.kvs
 
     in_loop(scenario())
 
@@ -314,8 +316,8 @@ def test_the_v2_tree_is_saved_across_loop_iterations(tmp_path: Path, monkeypatch
     """And what is saved is the tree at the index of the snapshot, whatever is written meanwhile."""
 
     async def scenario() -> None:
-        async with running(tmp_path, snapshot_count=KEYS - 10, backend_batch_interval_s=3600.0) as life:
-            tree = life.member.booted.tree
+        async with running(tmp_path, snapshot_count=KEYS - 10, backend_batch_interval_s=3600.0) as harness:
+            tree = harness.member.booted.tree
             for number in range(2000):
                 tree.set(f"/1/folder{number % 3}/{number}", value="before")
             wanted: list[bytes] = []
@@ -344,13 +346,13 @@ def test_the_v2_tree_is_saved_across_loop_iterations(tmp_path: Path, monkeypatch
             turns = 0
             monkeypatch.setattr(TreeSaves, "save", begun)
             monkeypatch.setattr(SaveJob, "step", counted)
-            life.member.tree_saves.at_once = 100
+            harness.member.tree_saves.at_once = 100
             beat()
-            await filled(life)
+            await filled(harness)
             # It may have been written before anybody looks whether it is being written.
-            await life.until(life.member.booted.snapshotter.load_newest, "the snapshot")
+            await harness.until(harness.member.booted.snapshotter.load_newest, "the snapshot")
             beats[0].cancel()
-            newest = life.member.booted.snapshotter.load_newest()
+            newest = harness.member.booted.snapshotter.load_newest()
             assert newest is not None
             assert [newest.data] == wanted
             assert len(steps) >= 2000 // 100

@@ -39,7 +39,7 @@ from balsad.server.raft.messages import ConfState, Message, MessageType, Snapsho
 from balsad.server.storage import schema
 from balsad.server.storage.backend import Backend
 from balsad.server.storage.bolt.snapshot import BackendSnapshot
-from balsad.server.transport.http1_reader import AnswerReader
+from balsad.server.transport.http1_reader import ResponseReader
 from balsad.server.transport.tls.peer import PeerTls
 from balsad.server.v2store.saved import save as save_tree
 from balsad.server.v2store.store import Store as V2Store
@@ -474,7 +474,7 @@ class Recorder:
             if not head.startswith(f"GET {path}/"):
                 continue
             lines = dict(line.split(": ", 1) for line in head.split("\r\n")[1:])
-            reader = AnswerReader()
+            reader = ResponseReader()
             body = reader.feed(b"".join(response_chunks))
             if reader.status == 200:
                 streams.append((int(lines["X-Server-From"], 16), int(lines["X-Raft-To"], 16), body))

@@ -30,7 +30,7 @@ from balsad.server.peer.snapshot_receiver import MESSAGE_BYTES_MAX
 from balsad.server.proto import lease_pb2, rpc_pb2
 from balsad.server.raft.codec import encode_message
 from balsad.server.raft.messages import Message, MessageType, Snapshot
-from balsad.server.transport.http1_reader import AnswerReader
+from balsad.server.transport.http1_reader import ResponseReader
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import End, end, until
 
@@ -63,7 +63,7 @@ class Client:
         return await self.answer()
 
     async def answer(self) -> tuple[int, bytes, dict[str, str]]:
-        answer, body = AnswerReader(), b""
+        answer, body = ResponseReader(), b""
         while not answer.is_complete:
             async with asyncio.timeout(60):
                 data = await self.reader.read(1 << 16)
@@ -311,7 +311,7 @@ def test_link_heartbeats_keep_a_stream_alive(run: Run, tmp_path: Path) -> None:
         async with end(1, tmp_path) as ours, client(ours) as one:
             ours.transport.add_peer(2, ["http://127.0.0.1:1"])
             one.writer.write(head("GET", "/raft/stream/message/2", {**GREETING, "X-Raft-To": "1"}))
-            answer = AnswerReader()
+            answer = ResponseReader()
             answer.feed(await one.reader.readuntil(b"\r\n\r\n"))
             assert (answer.status, answer.headers["x-server-version"]) == (200, "3.5.37")
             assert answer.headers["x-etcd-cluster-id"] == "c1"

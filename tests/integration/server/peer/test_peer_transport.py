@@ -21,7 +21,7 @@ from balsad.server.peer.remote_peer import REPETITION_S
 from balsad.server.raft.codec import encode_message
 from balsad.server.raft.messages import ConfState, Entry, Message, MessageType, Snapshot
 from balsad.server.storage.errors import StorageError
-from balsad.server.transport.http1_reader import AnswerReader
+from balsad.server.transport.http1_reader import ResponseReader
 from tests.integration.server.peer.conftest import Run
 from tests.kit.clusters.peers import Db, bound, end, has_streams, join, until, url_of
 from tests.kit.waiting import TIMEOUT_S
@@ -81,7 +81,7 @@ def test_send_hands_the_bytes_to_the_kernel_before_it_returns(run: Run, tmp_path
             one.transport.add_peer(2, ["http://127.0.0.1:1"])
             reader, writer = await asyncio.open_connection(*one.listener.addresses[0])
             writer.write(stream_request(one.url, "/raft/stream/message/2"))
-            answer = AnswerReader()
+            answer = ResponseReader()
             answer.feed(await reader.read(1 << 16))
             assert answer.status == 200
             await asyncio.sleep(0)
@@ -404,7 +404,7 @@ def test_a_full_socket_that_empties_loses_nothing(run: Run, tmp_path: Path) -> N
             head = await reader.readuntil(b"\r\n\r\n")
             peer = next(iter(one.transport.peers))
             await until(lambda: peer.writers[1].is_working)
-            answer = AnswerReader()
+            answer = ResponseReader()
             answer.feed(head)
             sent = [append(2, index, size=1 << 20) for index in range(1, 40)]
             for message in sent:

@@ -226,13 +226,13 @@ def test_a_wrong_feature_gate_on_the_command_line_is_a_usage_error() -> None:
     )
 
 
-@pytest.mark.parametrize(("level", "is_told"), [("3.5", False), ("3.6", True), ("3.7", True)])
-def test_the_default_name_is_warned_of_since_3_6(level: str, is_told: bool) -> None:
+@pytest.mark.parametrize(("level", "is_confirmed"), [("3.5", False), ("3.6", True), ("3.7", True)])
+def test_the_default_name_is_warned_of_since_3_6(level: str, is_confirmed: bool) -> None:
     def warns(*arguments: str) -> bool:
         loaded = load([f"--etcd-level={level}", *arguments], {}, nowhere)
         return any("use default name" in note.message for note in loaded.notes)
 
-    assert warns() == is_told
+    assert warns() == is_confirmed
     assert not warns("--name=a")
 
 

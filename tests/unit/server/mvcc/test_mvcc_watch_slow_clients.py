@@ -19,11 +19,11 @@ VALUE = b"v" * 100
 class Client:
     """Takes what it has room for."""
 
-    def __init__(self, store: Store, room: int) -> None:
-        self.room = room
+    def __init__(self, store: Store, capacity: int) -> None:
+        self.capacity = capacity
         self.refuses = False
         self.batches: list[WatchBatch] = []
-        self.stream: WatchStream = store.watchers.open(self.take, lambda: self.room)
+        self.stream: WatchStream = store.watchers.open(self.take, lambda: self.capacity)
 
     def take(self, watch_id: int, batch: WatchBatch) -> bool:
         if self.refuses:
@@ -64,7 +64,7 @@ def test_a_full_stream_gets_no_past_events_and_holds_no_memory(store: Store, end
     assert (client.batches, client.stream.held, hub.held_bytes) == ([], None, 0)
     assert (hub.slow_count, hub.wants_sync, hub.wants_retry, hub.retry_victims()) == (1, False, True, False)
 
-    client.room = 1 << 20
+    client.capacity = 1 << 20
     assert hub.retry_victims()
     sync(store)
     put(store, b"a", VALUE)
@@ -95,7 +95,7 @@ def test_no_events_are_read_for_a_full_stream() -> None:
     sync(store)
     assert backend.scans == before
 
-    client.room = 1 << 20
+    client.capacity = 1 << 20
     assert store.watchers.retry_victims()
     sync(store)
     assert backend.scans > before

@@ -18,9 +18,9 @@ KEY = b"key"
 PAGE = 4096
 
 
-def split(stretches: Iterator[tuple[bytes, int, tuple[int, ...], tuple[int, ...]]]) -> list[tuple[bytes, bytes]]:
+def split(batches: Iterator[tuple[bytes, int, tuple[int, ...], tuple[int, ...]]]) -> list[tuple[bytes, bytes]]:
     items: list[tuple[bytes, bytes]] = []
-    for data, at, key_sizes, value_sizes in stretches:
+    for data, at, key_sizes, value_sizes in batches:
         for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
             value_at = at + key_size
             items.append((data[at:value_at], data[value_at : value_at + value_size]))
@@ -48,23 +48,23 @@ def change(folder: Path, page_id: int, place: int, data: bytes) -> None:
 def test_chunks_cover_the_whole_bucket_in_order(tmp_path: Path) -> None:
     backend, _ = filled(tmp_path)
 
-    assert split(backend.stretches(KEY)) == backend.scan(KEY, b"", None)
+    assert split(backend.batches(KEY)) == backend.scan(KEY, b"", None)
 
     backend.delete(KEY, b"0003")
     backend.put(KEY, b"0004", b"waits for its commit")
-    assert split(backend.stretches(KEY)) == backend.scan(KEY, b"", None)
+    assert split(backend.batches(KEY)) == backend.scan(KEY, b"", None)
     backend.close()
 
 
 def test_small_and_empty_buckets_have_chunks_too(tmp_path: Path) -> None:
     backend = Backend.open(RealDisk(), str(tmp_path / "db"), sync=False)
     backend.create_bucket(KEY)
-    assert split(backend.stretches(KEY)) == []
+    assert split(backend.batches(KEY)) == []
     backend.commit()
-    assert split(backend.stretches(KEY)) == []
+    assert split(backend.batches(KEY)) == []
     backend.put(KEY, b"a", b"inline")
     backend.commit()
-    assert split(backend.stretches(KEY)) == [(b"a", b"inline")]
+    assert split(backend.batches(KEY)) == [(b"a", b"inline")]
     backend.close()
 
 
@@ -77,7 +77,7 @@ def test_a_leaf_with_holes_is_read_item_by_item(tmp_path: Path) -> None:
     change(tmp_path, page_id, 16, pack("<IIII", flags, position, key_size, value_size - 5))
 
     assert packed_items(backend.database.view.page(page_id))[0] == 0
-    assert split(backend.stretches(KEY)) == backend.scan(KEY, b"", None)
+    assert split(backend.batches(KEY)) == backend.scan(KEY, b"", None)
     backend.close()
 
 
@@ -88,7 +88,7 @@ def test_an_item_that_ends_outside_its_page_is_a_broken_page(tmp_path: Path, pla
     change(tmp_path, page_id, 16 + 16 * (count - 1) + place, pack("<I", PAGE))
 
     with pytest.raises(CorruptDatabaseError, match=rf"at offset {page_id * PAGE}: page {page_id} is broken"):
-        split(backend.stretches(KEY))
+        split(backend.batches(KEY))
     backend.close()
 
 
@@ -108,8 +108,8 @@ def test_a_range_is_read_in_pieces_wherever_its_items_are(tmp_path: Path, page_b
         items: list[tuple[bytes, bytes]] = []
         following: bytes | None = start
         while following is not None:
-            stretches, following = backend.stretches_between(KEY, following, end, page_bytes)
-            items.extend(split(iter(stretches)))
+            batches, following = backend.batches_between(KEY, following, end, page_bytes)
+            items.extend(split(iter(batches)))
         assert items == backend.scan(KEY, start, end)
 
     job.complete()

@@ -425,13 +425,13 @@ def test_response_backlogs_stay_small_with_many_clients() -> None:
         client.send(b"GET /later HTTP/1.1\r\nHost: x\r\n\r\n")
         toy.responders[-1].start(200, {})
         toy.loop.turn()
-        assert toy.responders[-1].has_room(1 << 20)
+        assert toy.responders[-1].has_capacity(1 << 20)
         toy.responders[-1].write(b"x" * 100_000)
-    assert not any(responder.has_room(1 << 20) for responder in toy.responders)
+    assert not any(responder.has_capacity(1 << 20) for responder in toy.responders)
     client.sink.client_reads()
-    assert toy.responders[-1].has_room(1 << 20)
-    assert toy.responders[0].has_room(1 << 20)  # with only three behind, there is room again
-    assert not toy.responders[0].has_room(1 << 16)
+    assert toy.responders[-1].has_capacity(1 << 20)
+    assert toy.responders[0].has_capacity(1 << 20)  # with only three behind, there is room again
+    assert not toy.responders[0].has_capacity(1 << 16)
 
 
 def test_pipelining_while_an_answer_is_awaited_is_bounded() -> None:

@@ -8,13 +8,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, AnswerReader, BrokenAnswerError
+from balsad.server.transport.http1_reader import HEAD_BYTES_MAX, MalformedResponseError, ResponseReader
 
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nX-A: b\r\n\r\n3\r\nabc\r\nA;x=y\r\n0123456789\r\n0\r\n\r\n"
 
 
-def read(*pieces: bytes) -> tuple[AnswerReader, bytes]:
-    reader = AnswerReader()
+def read(*pieces: bytes) -> tuple[ResponseReader, bytes]:
+    reader = ResponseReader()
     return reader, b"".join([reader.feed(piece) for piece in pieces])
 
 
@@ -81,14 +81,14 @@ def test_connection_close_is_detected() -> None:
     ],
 )
 def test_an_invalid_response_is_refused(data: bytes) -> None:
-    with pytest.raises(BrokenAnswerError):
+    with pytest.raises(MalformedResponseError):
         read(data)
 
 
 @pytest.mark.parametrize("end", range(1, len(CHUNKED)))
 def test_a_premature_end_of_the_connection_is_reported(end: int) -> None:
     reader, _ = read(CHUNKED[:end])
-    with pytest.raises(BrokenAnswerError, match="unexpected EOF"):
+    with pytest.raises(MalformedResponseError, match="unexpected EOF"):
         reader.feed_eof()
 
 
@@ -97,7 +97,7 @@ def read_chunked(*pieces: bytes) -> tuple[bytes, bytes] | None:
     try:
         reader, body = read(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", *pieces)
         reader.feed_eof()
-    except BrokenAnswerError:
+    except MalformedResponseError:
         return None
     assert reader.is_complete
     return body, reader.surplus
@@ -105,6 +105,6 @@ def read_chunked(*pieces: bytes) -> tuple[bytes, bytes] | None:
 
 @given(data=st.binary(max_size=300))
 def test_garbage_fails_only_the_response(data: bytes) -> None:
-    """Garbage raises only BrokenAnswerError, however it is split, and does not affect the next response."""
+    """Garbage raises only MalformedResponseError, however it is split, and does not affect the next response."""
     assert read_chunked(data) == read_chunked(*(bytes([byte]) for byte in data))
     assert read_chunked(b"3\r\nabc\r\n0\r\n\r\n", data) == (b"abc", data)

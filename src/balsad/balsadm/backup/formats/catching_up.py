@@ -56,8 +56,8 @@ def rows_after(view: View, revision: int) -> Iterator[tuple[bytes, bytes]]:
     """The rows of the bucket `key` after a revision, read a few leaves at a time."""
     start: bytes | None = schema.encode_revision(revision + 1, 0)
     while start is not None:
-        stretches, start = view.stretches_between(schema.KEY, start, _END, _BYTES_AT_ONCE)
-        for data, at, key_sizes, value_sizes in stretches:
+        batches, start = view.batches_between(schema.KEY, start, _END, _BYTES_AT_ONCE)
+        for data, at, key_sizes, value_sizes in batches:
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
                 value = at + key_size
                 yield data[at:value], data[value : value + value_size]

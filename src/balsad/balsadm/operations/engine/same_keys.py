@@ -184,7 +184,7 @@ def file_digest(path: str) -> str:
     """What `read_digest` returns for the newest revision of a db file. Raises OpsError."""
     digests: dict[bytes, int] = {}
     with stage("progress.source-keys", os.path.getsize(path)) as advance, open_view(path, ScanDisk(advance)) as view:
-        for data, at, key_sizes, value_sizes in view.stretches(schema.KEY):
+        for data, at, key_sizes, value_sizes in view.batches(schema.KEY):
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
                 row, at = data[at : at + key_size], at + key_size + value_size
                 if value_size:  # a restore marks its new revision with an empty row

@@ -63,9 +63,9 @@ class Recorder:
         """Called with each finished call. A hot path."""
         self._revoked: dict[int, list[bytes]] = {}
 
-    def on_read_end(self, call: Call, code: int, text: str, answer: bytes) -> None:
+    def on_read_end(self, call: Call, code: int, text: str, response: bytes) -> None:
         if self.reads or entries.lacks_rights(code, text):
-            self.on_end(call, code, text, answer)
+            self.on_end(call, code, text, response)
 
     def on_watch(self, call: Call, key: bytes, end: bytes, refusal: RequestError | None) -> None:
         """Record that a client asked to watch a range."""

@@ -108,7 +108,7 @@ class UnaryCall(_Call):
             responder.on_writable = self._on_writable
             responder.start(200, {**JSON, **GRPC_TYPE})
         responder.write(self._dialect.finish(self._transcoder.feed(data)).encode())
-        if not responder.has_room(0):
+        if not responder.has_capacity(0):
             self.stream.pause()
 
     def _on_writable(self) -> None:
@@ -195,7 +195,7 @@ class StreamingCall(_Call):
             self._unrendered.clear()
         elif self._status is not None and not self._is_rendering:
             self._end(self._status)
-        elif self._is_rendering or not responder.has_room(_UNSENT_BYTES_MAX):
+        elif self._is_rendering or not responder.has_capacity(_UNSENT_BYTES_MAX):
             self.stream.pause()
         elif self.stream.paused:
             self._on_writable()

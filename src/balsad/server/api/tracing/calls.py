@@ -62,7 +62,7 @@ class Tracing:
         self._epoch_ns = int((server.wall_clock() - server.stopwatch()) * 1e9)
         for method in server.methods:
             self._trace_method(method)
-            method.tell_ends(self._end)
+            method.notify_ends(self._end)
 
     def now(self) -> int:
         """Nanoseconds since 1970, from a clock that does not jump."""

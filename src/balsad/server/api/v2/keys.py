@@ -28,7 +28,7 @@ from balsad.server.v2store.store import KEYS_NAMESPACE
 
 if TYPE_CHECKING:
     from balsad.server.core.v2.auth import V2Auth
-    from balsad.server.core.v2.requests import V2Answer
+    from balsad.server.core.v2.requests import V2Response
     from balsad.server.observe.metrics import Metrics
 
 _log = get_logger(__name__)
@@ -76,7 +76,7 @@ class KeysHandler:
         if not v2_request.wait:
             self._metrics.http_received.of(method).inc()
 
-        def finish(response: V2Answer) -> None:
+        def finish(response: V2Response) -> None:
             if isinstance(response, Event):
                 self._metrics.http_successful_s.of(method).observe(self._requests.monotonic() - began)
             else:
@@ -155,7 +155,7 @@ class _Watching:
             watcher.close()
             return
         written = 0
-        while watcher.events and responder.has_room(_UNSENT_BYTES_MAX):
+        while watcher.events and responder.has_capacity(_UNSENT_BYTES_MAX):
             if written >= _BYTES_PER_ITERATION:
                 # The state of the socket is known only after this event-loop iteration.
                 self._send_soon()

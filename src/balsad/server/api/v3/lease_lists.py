@@ -33,7 +33,7 @@ def leases_by_expiry(head: bytes, leases: list[Lease]) -> Iterator[bytes]:
     parts = [head]
     while not sort.step(AT_ONCE):
         yield b""
-    for chunk in sort.stretches:
+    for chunk in sort.chunks:
         parts.append(lease_rows([lease_id for _, lease_id in chunk]))
         yield b""
     yield b"".join(parts)
@@ -45,7 +45,7 @@ def keys_in_order(head: bytes, keys: list[bytes]) -> Iterator[bytes]:
     parts = [head]
     while not sort.step(AT_ONCE):
         yield b""
-    for chunk in sort.stretches:
+    for chunk in sort.chunks:
         parts.append(b"".join([bytes_field(_KEY, key) for key in chunk]))
         yield b""
     yield b"".join(parts)

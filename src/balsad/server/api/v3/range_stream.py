@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 UNSENT_BYTES_MAX: Final = 1 << 20
 """The next chunk is read when at most this many bytes wait to be sent."""
-PATIENCE_S: Final = 60.0
+STALL_TIMEOUT_S: Final = 60.0
 """The stream of a client that has read nothing for this time is closed."""
 NOT_READ: Final = "etcdserver: the stream was not read for 60 seconds"
 _SAMPLED_BYTES: Final = 256
@@ -125,10 +125,10 @@ class RangeStreamCall:
         call, messages = self._call, self._messages
         if messages is None:
             return
-        if not call.has_room(UNSENT_BYTES_MAX):
+        if not call.has_capacity(UNSENT_BYTES_MAX):
             self._wait()
             return
-        self._drop_patience()
+        self._cancel_stall_timer()
         if call.waits_for_budget():
             return
         try:
@@ -149,7 +149,7 @@ class RangeStreamCall:
         """Wait for the client to read; give up if it reads nothing for a minute."""
         if self._stall_timer is None:
             self._unsent_bytes = self._call.pending_bytes
-            self._stall_timer = asyncio.get_running_loop().call_later(PATIENCE_S, self._check_progress)
+            self._stall_timer = asyncio.get_running_loop().call_later(STALL_TIMEOUT_S, self._check_progress)
 
     def _check_progress(self) -> None:
         self._stall_timer = None
@@ -168,14 +168,14 @@ class RangeStreamCall:
             self._call.fail(refusal.code, refusal.text)
         self._close()
 
-    def _drop_patience(self) -> None:
+    def _cancel_stall_timer(self) -> None:
         if self._stall_timer is not None:
             self._stall_timer.cancel()
             self._stall_timer = None
 
     def _close(self) -> None:
         self._request = None
-        self._drop_patience()
+        self._cancel_stall_timer()
         messages, self._messages = self._messages, None
         if messages is not None:
             messages.close()

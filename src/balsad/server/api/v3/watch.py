@@ -279,7 +279,7 @@ class _WatchCall:
 
     def _free_bytes(self) -> int:
         """Bytes of past events that the connection can take now."""
-        return self._call.room(QUEUED_BYTES_MAX)
+        return self._call.capacity(QUEUED_BYTES_MAX)
 
     def _unread_bytes(self) -> int:
         return self._call.pending_bytes
@@ -289,7 +289,7 @@ class _WatchCall:
         call = self._call
         if call.closed:
             return True
-        if not call.has_room(QUEUED_BYTES_MAX):
+        if not call.has_capacity(QUEUED_BYTES_MAX):
             return False
         options = self._options.get(watch_id)
         if batch.compact_revision:
@@ -311,7 +311,11 @@ class _WatchCall:
             body = batch.encoded
             if not body:
                 body = batch.encoded = self._body(batch, options)
-        if options.fragment and len(batch.events) != 1 and len(body) >= self._fragment_room(head + options.id_field):
+        if (
+            options.fragment
+            and len(batch.events) != 1
+            and len(body) >= self._fragment_capacity(head + options.id_field)
+        ):
             sizes = batch.sizes or [1 + len(uvarint(len(event))) + len(event) for event in self._events(batch, options)]
             self._send_fragments(head + options.id_field, body, sizes)
         elif len(body) > SHARED_MIN:
@@ -333,19 +337,19 @@ class _WatchCall:
             return [event.encoded_with_prev(self._store) for event in batch.events]
         return [event.encoded for event in batch.events]
 
-    def _fragment_room(self, head: bytes) -> int:
+    def _fragment_capacity(self, head: bytes) -> int:
         return self._api.parts.config.max_request_bytes - len(head) - len(_FRAGMENT)
 
     def _send_fragments(self, head: bytes, body: bytes, sizes: Sequence[int]) -> None:
         """Send the events in `body`, which have these sizes, in messages below the size limit of requests."""
-        room = self._fragment_room(head)
+        capacity = self._fragment_capacity(head)
         view = memoryview(body)
         at = start = 0
         while at < len(sizes):
             size = sizes[at]
             at += 1
             for stride in _FRAGMENT_STRIDES:
-                while at < len(sizes) and size + (more := sum(sizes[at : at + stride])) < room:
+                while at < len(sizes) and size + (more := sum(sizes[at : at + stride])) < capacity:
                     size += more
                     at += stride
             self._call.send_shared(head + _FRAGMENT if at < len(sizes) else head, view[start : start + size])

@@ -106,8 +106,8 @@ class HeaderResponder:
     def pending_bytes(self) -> int:
         return self._responder.pending_bytes
 
-    def has_room(self, most: int) -> bool:
-        return self._responder.has_room(most)
+    def has_capacity(self, most: int) -> bool:
+        return self._responder.has_capacity(most)
 
     @property
     def closed(self) -> bool:

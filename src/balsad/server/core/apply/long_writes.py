@@ -225,10 +225,10 @@ def revoke(store: Store, lessor: Lessor, header: HeaderBytes, lease_id: int, at_
     write = store.write_apart()
     lessor.begin_long_write()
     keys: list[bytes] = []
-    for stretch in sort.stretches:
-        keys += stretch
-        for start in range(0, len(stretch), at_once):
-            write.delete_keys(stretch[start : start + at_once])
+    for chunk in sort.chunks:
+        keys += chunk
+        for start in range(0, len(chunk), at_once):
+            write.delete_keys(chunk[start : start + at_once])
             yield b""
     while not write.prepare_end(at_once):
         yield b""

@@ -128,8 +128,8 @@ def _sort(
         checkpoint()
     sorted_keys: list[bytes] = []
     sorted_metas: list[KeyMeta] = []
-    for stretch in sort.stretches[::direction]:
-        for _, place in stretch[::direction]:
+    for chunk in sort.chunks[::direction]:
+        for _, place in chunk[::direction]:
             sorted_keys.append(keys[abs(place)])
             sorted_metas.append(metas[abs(place)])
         checkpoint()

@@ -62,20 +62,20 @@ class MemberVersions:
         self._driver = driver
         self._peers = peers
         self._newer_peers = newer_peers
-        self._noted: dict[int, str] = {}
+        self._logged: dict[int, str] = {}
         self._warned = False
 
     def note_changes(self) -> None:
         """React to the releases that members have reported since the last call."""
         versions = self._driver.links.server_versions()
-        if versions == self._noted:
+        if versions == self._logged:
             return
         for member_id, text in versions.items():
-            if text != self._noted.get(member_id):
+            if text != self._logged.get(member_id):
                 _warn_if_outdated(member_id, text)
                 if self._newer_peers is not None:
                     self._newer_peers.record(member_id, is_newer=not is_below(text, WITHOUT_V2_SINCE))
-        self._noted = dict(versions)
+        self._logged = dict(versions)
 
     @property
     def has_etcd_peers(self) -> bool:

@@ -37,7 +37,7 @@ log = logging.getLogger(__name__)
 SYNC_INTERVAL_S: Final = 0.5
 FROZEN: Final = "a member of etcd 3.6 or later is in the cluster, and a v2 write would crash it"
 
-V2Answer: TypeAlias = Event | V2Error | RequestError
+V2Response: TypeAlias = Event | V2Error | RequestError
 
 
 class V2Requests:
@@ -50,10 +50,10 @@ class V2Requests:
         self._proposals = proposals
         self._driver = driver
         self._versions = versions
-        self._asked: dict[int, V2Answer | None] = {}
+        self._asked: dict[int, V2Response | None] = {}
         self._refused = False
 
-    def submit(self, request: Request, done: Callable[[V2Answer], None]) -> None:
+    def submit(self, request: Request, done: Callable[[V2Response], None]) -> None:
         """Run a PUT, POST, DELETE or QGET through the log."""
         if self._versions.forbid_v2:
             self._do_without_log(request, done)
@@ -71,7 +71,7 @@ class V2Requests:
 
         self._proposals.propose_raw(encode_request(request), request_id, finish)
 
-    def _do_without_log(self, request: Request, done: Callable[[V2Answer], None]) -> None:
+    def _do_without_log(self, request: Request, done: Callable[[V2Response], None]) -> None:
         if request.method != "QGET":
             if not self._refused:
                 self._refused = True

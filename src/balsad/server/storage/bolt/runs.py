@@ -27,7 +27,7 @@ from balsad.server.storage.bolt.page import (
     packed_items,
     u32_table,
 )
-from balsad.server.storage.bolt.tree import LARGE_ITEMS_MAX, Stretch, View
+from balsad.server.storage.bolt.tree import LARGE_ITEMS_MAX, ItemBatch, View
 
 RUN_PAGES_MAX: Final = 128
 SPARSE_BYTES: Final = 32 << 10
@@ -60,11 +60,11 @@ class LeafRun:
         self.starts = starts
         self.value_sizes: list[int] = []
 
-    def stretches(self) -> Iterator[Stretch]:
+    def batches(self) -> Iterator[ItemBatch]:
         """The items, a leaf at a time. Raises: CorruptDatabaseError."""
         data = self.data
         for base in range(0, len(data), self._page_size):
-            yield self._view.stretch(data[base : base + self._page_size])
+            yield self._view.batch(data[base : base + self._page_size])
 
 
 class LargeLeaves(LeafRun):
@@ -82,8 +82,8 @@ class LargeLeaves(LeafRun):
         self.offsets: list[int] = []
         self.key_sizes: list[int] = []
 
-    def stretches(self) -> Iterator[Stretch]:
-        return map(self._view.stretch, map(self._view.page, self.page_ids))
+    def batches(self) -> Iterator[ItemBatch]:
+        return map(self._view.batch, map(self._view.page, self.page_ids))
 
     def take(self, ids: list[int]) -> None:
         """Move leaves from the end of `ids` into this run, until a page is of another kind or damaged."""

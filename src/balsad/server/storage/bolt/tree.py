@@ -35,7 +35,7 @@ from balsad.server.storage.bolt.page import (
     type_name,
 )
 
-Stretch = tuple[bytes, int, tuple[int, ...], tuple[int, ...]]
+ItemBatch = tuple[bytes, int, tuple[int, ...], tuple[int, ...]]
 """Items in order: bytes, the offset of their data (key, value, key, value, ...), sizes of keys, sizes of values."""
 
 LARGE_ITEMS_MAX: Final = 8
@@ -303,25 +303,25 @@ class View:
             if limit and len(keys) >= limit:
                 return
 
-    def stretches(self, name: bytes) -> Iterator[Stretch]:
+    def batches(self, name: bytes) -> Iterator[ItemBatch]:
         """All items of a bucket, leaf by leaf, undecoded. Raises: CorruptDatabaseError."""
         bucket = self.bucket(name)
         pages = self.leaves(bucket.root) if bucket.root else iter((bucket.inline,))
         for page in pages:
-            yield self.stretch(page)
+            yield self.batch(page)
 
-    def stretch(self, page: bytes) -> Stretch:
+    def batch(self, page: bytes) -> ItemBatch:
         """The items of a leaf, undecoded. Raises: CorruptDatabaseError."""
         start, key_sizes, value_sizes = packed_items(page)
         if start > 0:
             return page, start, key_sizes, value_sizes
         if start < 0:
             raise self.broken(int.from_bytes(page[:8], "little"), f"items on {len(page)} bytes", "some beyond them")
-        return stretch_of(*decode_leaf(page))
+        return batch_of(*decode_leaf(page))
 
-    def stretches_between(
+    def batches_between(
         self, name: bytes, start: bytes, end: bytes, page_bytes: int
-    ) -> tuple[list[Stretch], bytes | None]:
+    ) -> tuple[list[ItemBatch], bytes | None]:
         """The items with `start` <= key < `end`, and the start of the next piece: None at the end.
 
         A piece ends with the leaf that completes `page_bytes`. Raises: CorruptDatabaseError.
@@ -333,7 +333,7 @@ class View:
             left = self._leaves_between(bucket.root, start, end, left, pages, 0)
         else:
             pages.append(bucket.inline)
-        stretches: list[Stretch] = []
+        batches: list[ItemBatch] = []
         following: bytes | None = None
         for page in pages:
             count = page[10] | page[11] << 8
@@ -344,14 +344,14 @@ class View:
                 raise self.broken(int.from_bytes(page[:8], "little"), f"items on {len(page)} bytes", "some beyond them")
             last = key_at(page, count - 1)
             if place > 0 and key_at(page, 0) >= start and last < end:
-                stretches.append((page, place, key_sizes, value_sizes))
+                batches.append((page, place, key_sizes, value_sizes))
             else:
                 keys: list[bytes] = []
                 values: list[bytes] = []
                 collect_from_leaf(page, start, end, keys, values)
-                stretches.append(stretch_of(keys, values))
+                batches.append(batch_of(keys, values))
             following = last + b"\0"
-        return stretches, following if left <= 0 and following is not None and following < end else None
+        return batches, following if left <= 0 and following is not None and following < end else None
 
     def _leaves_between(
         self, page_id: int, start: bytes, end: bytes, left: int, leaves: list[bytes], depth: int
@@ -380,8 +380,8 @@ class View:
         return left
 
 
-def stretch_of(keys: list[bytes], values: list[bytes]) -> Stretch:
-    """A Stretch of these items."""
+def batch_of(keys: list[bytes], values: list[bytes]) -> ItemBatch:
+    """A batch of these items."""
     parts: list[bytes] = []
     for i in range(len(keys)):
         parts.append(keys[i])

@@ -39,19 +39,19 @@ def apply_auto_tls(config: ServerConfig, env: Env, side: Literal["client", "peer
     return TlsConfig(cert_file=cert, key_file=key, client_cert_file=cert, client_key_file=key, auto_tls=True)
 
 
-def self_signed(disk: Disk, now: float, folder: str, hosts: Iterable[str], validity_years: int) -> tuple[str, str]:
-    """The paths of a certificate for `hosts` and its key in `folder`; creates them unless both exist.
+def self_signed(disk: Disk, now: float, directory: str, hosts: Iterable[str], validity_years: int) -> tuple[str, str]:
+    """The paths of a certificate for `hosts` and its key in `directory`; creates them unless both exist.
 
     Raises: StartError.
     """
     if validity_years <= 0:
         reason = "selfSignedCertValidity is invalid,it should be greater than 0"
         log.warning("cannot generate cert", extra={"error": reason})
-        raise StartError(reason, f"failed to get {os.path.basename(folder)} self-signed certs")
-    cert_path = os.path.abspath(os.path.join(folder, "cert.pem"))
-    key_path = os.path.abspath(os.path.join(folder, "key.pem"))
+        raise StartError(reason, f"failed to get {os.path.basename(directory)} self-signed certs")
+    cert_path = os.path.abspath(os.path.join(directory, "cert.pem"))
+    key_path = os.path.abspath(os.path.join(directory, "key.pem"))
     try:
-        disk.makedirs(folder)
+        disk.makedirs(directory)
         if disk.exists(cert_path) and disk.exists(key_path):
             return cert_path, key_path
         cert, key = _make(now, hosts, validity_years)
@@ -60,7 +60,7 @@ def self_signed(disk: Disk, now: float, folder: str, hosts: Iterable[str], valid
         _write(disk, key_path, key, 0o600)
         log.info("created key file", extra={"path": key_path})
     except OSError as error:
-        raise StartError(f"could not create a certificate in {folder}: {error.strerror or error}") from error
+        raise StartError(f"could not create a certificate in {directory}: {error.strerror or error}") from error
     return cert_path, key_path
 
 

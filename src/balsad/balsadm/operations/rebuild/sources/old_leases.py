@@ -149,7 +149,7 @@ def _read_leases(db: str) -> _LeasedKeys:
     with open_view(db, ScanDisk()) as view:
         leases = (decode_lease(bytes(value)) for _, value in FileBuckets("", view).scan(schema.LEASE, b"", None))
         ttls = {lease: ttl_s for lease, ttl_s, _ in leases}
-        for data, at, key_sizes, value_sizes in view.stretches(schema.KEY) if ttls else ():
+        for data, at, key_sizes, value_sizes in view.batches(schema.KEY) if ttls else ():
             for key_size, value_size in zip(key_sizes, value_sizes, strict=True):
                 row, at = data[at : at + key_size], at + key_size + value_size
                 kv = KeyValue.FromString(data[at - value_size : at])

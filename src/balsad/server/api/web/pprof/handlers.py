@@ -48,7 +48,7 @@ _ABOUT: Final = {
 }
 
 
-def pprof_pages() -> Mapping[str, Handler]:
+def pprof_handlers() -> Mapping[str, Handler]:
     """The handlers by path, to register on a Mux."""
     sampler = CpuSampler()
 
