@@ -388,8 +388,7 @@ class Http1Connection:
         """Serve complete requests, up to a limit for each iteration."""
         if self.in_batch or self.is_waiting:
             return
-        self.in_batch = True
-        self.served = 0
+        self.in_batch, self.served = True, 0
         partial_before, delayed_before = self.intake.partial_bytes, self.intake.delayed_bytes
         started = self.server.stopwatch() if self.buffered else 0.0
         try:
@@ -408,14 +407,9 @@ class Http1Connection:
                 elif self.server.stopwatch() - started > READ_S_MAX:
                     self._yield_to_loop()
                     break
-        except TooLargeError as error:
-            self._exceeded(Limit.HTTP_SIZE, error.limit)
-            self.out.append(error_response(error))
-            self.linger(self.limits.http_linger_s)
-            return
         except BadRequestError as error:
-            self.out.append(error_response(error))
-            self.close()
+            self._reject(error)
+            return
         except UnknownProtocolError:
             if not self.is_detected:
                 self.out.append(error_response(BadRequestError("400 Bad Request")))
@@ -428,6 +422,18 @@ class Http1Connection:
             self._yield_to_loop()
         self._set_timer()
         self.flush()
+
+    def _reject(self, error: BadRequestError) -> None:
+        """Respond to a broken request, unless its response has begun: there is no second status."""
+        has_status = self.state == READING_BODY and (self.answer is None or self.answer.started)
+        if not has_status:
+            self.out.append(error_response(error))
+        if isinstance(error, TooLargeError):
+            self._exceeded(Limit.HTTP_SIZE, error.limit)
+        if isinstance(error, TooLargeError) and not has_status and self.open_body is None:
+            self.linger(self.limits.http_linger_s)
+        else:
+            self.close()
 
     def _set_timer(self) -> None:
         """Set the timeout for a request's head. A body may take any time while data arrives."""
@@ -446,9 +452,8 @@ class Http1Connection:
     def linger(self, seconds: float) -> None:
         """Read and drop the rest of a refused request."""
         self.flush()
-        self.state = LINGERING
+        self.state, self.buffered = LINGERING, b""
         self.discard_left = self.limits.http_linger_bytes_max
-        self.buffered = b""
         self._drop_body()
         self._disarm()
         self.timer_tick = self.server.arm(self, seconds)

@@ -151,6 +151,35 @@ def test_requests_may_be_cut_anywhere_and_the_connection_is_kept(member):
         assert json.load(connection.getresponse())["result"]["TTL"] == "9000"
 
 
+def test_null_may_be_cut_too(member):
+    with open_body(member) as connection:
+        connection.send(chunk(RENEWAL + b"nu"))
+        response = connection.getresponse()
+        assert json.loads(response.readline())["result"]["ID"] == "7"
+        connection.send(chunk(b"ll" + RENEWAL) + chunk(b""))
+        assert [json.loads(line)["result"].get("ID") for line in response] == [None, "7"]
+
+
+def test_a_malformed_chunk_adds_no_second_status_to_a_response(member):
+    with open_body(member) as connection:
+        connection.send(chunk(RENEWAL))
+        received = b""
+        while b"TTL" not in received:
+            received += connection.sock.recv(MIB)
+        connection.send(b"no size\r\n")
+        while data := connection.sock.recv(MIB):
+            received += data
+
+    assert received.count(b"HTTP/1.1 ") == 1
+
+
+def test_too_many_values_are_refused_before_their_request_ends(member):
+    with open_body(member) as connection:
+        connection.send(chunk(b'{"x":[' + b"0," * 270_000))
+        with connection.getresponse() as response:
+            assert b"JSON values" in response.read()
+
+
 @pytest.mark.parametrize("broken", [b"nonsense", b'{"ID":[]}', b'{"x":' + b"[" * 20_000], ids=len)
 def test_broken_json_is_an_error_at_first_and_later_ends_the_requests(member, broken):
     with open_body(member) as connection:

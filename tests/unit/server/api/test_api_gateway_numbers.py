@@ -21,5 +21,11 @@ def test_a_number_that_only_python_accepts_is_rejected(field):
         parsed(field)
 
 
+def test_a_very_long_number_is_rejected_only_in_a_known_field():
+    with pytest.raises(GoJsonError, match="invalid value for int64 field lease"):
+        parsed(f'"lease":{"9" * 5000}')
+    assert parsed(f'"unknown":{"9" * 5000}') == Compare()
+
+
 def test_a_json_number_may_be_quoted():
     assert parsed('"lease":"-10","target":4') == Compare(lease=-10, target=Compare.LEASE)

@@ -105,6 +105,11 @@ class _Float(float):
         self.text = text
 
 
+def _parse_integer(text: str) -> int | _Float:
+    """An integer that is too long for any field stays text: `int` would refuse it, even in an unknown field."""
+    return int(text) if len(text) <= 32 else _Float(text)
+
+
 def _check_fields(value: _Object, kind: Any, depth: int = 0) -> None:
     """Refuse or remove what protobuf's reader wrongly accepts; `kind` is a message's descriptor. Raises ValueError."""
     if depth > NESTED_MAX:
@@ -173,7 +178,8 @@ class GatewayV2:
         from google.protobuf.json_format import ParseDict, ParseError
 
         try:
-            value = json.loads(text[span[0] : span[1]], object_pairs_hook=_Object, parse_float=_Float)
+            request = text[span[0] : span[1]]
+            value = json.loads(request, object_pairs_hook=_Object, parse_float=_Float, parse_int=_parse_integer)
             if not isinstance(value, _Object):
                 raise ValueError("syntax error (line 1:1): expected an object")
             _check_fields(value, message.DESCRIPTOR)

@@ -30,7 +30,7 @@ from balsad.server.api.gateway.go_scan import EndOfInputError, Ends, GoJsonError
 from balsad.server.api.gateway.parser_thread import Outcome, ParseJob, ParserThread, TooLargeError
 from balsad.server.api.gateway.plain_json import read_plain
 from balsad.server.api.gateway.renderer import Renderer
-from balsad.server.api.gateway.request_stream import RequestStream
+from balsad.server.api.gateway.request_stream import RequestStream, count_values
 from balsad.server.api.gateway.routes import ROUTES, Route
 from balsad.server.api.loopback import GATEWAY, GATEWAY_ADDRESS, GATEWAY_CERTIFICATE, Loopback
 from balsad.server.api.web.responses import JSON
@@ -108,7 +108,7 @@ class Gateway:
     ) -> ParseJob | None:
         """Run `parse` for a request's body, unless that has too many values. Returns the job if it takes long."""
         body = request.body
-        values = _count_values(body)
+        values = count_values(body)
         if len(body) <= _INLINE_BYTES_MAX and values + body.count(b"\\") <= _INLINE_VALUES_MAX:
             try:
                 messages = parse()
@@ -116,20 +116,25 @@ class Gateway:
                 done(error)
             else:
                 done(messages)
-        elif values > VALUES_MAX:
-            self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
-            done(TooLargeError(f"request body has more than {VALUES_MAX} JSON values"))
+        elif refusal := self._check_values(request, values):
+            done(refusal)
         else:
             job = ParseJob(parse, done)
             self._parser.submit(job)
             return job
         return None
 
-    def check_size(self, request: HttpRequest, size: int) -> TooLargeError | None:
+    def _check_values(self, request: HttpRequest, values: int) -> TooLargeError | None:
+        if values <= VALUES_MAX:
+            return None
+        self._server.limit_log.exceeded(Limit.JSON_VALUES, VALUES_MAX, request.peer_address)
+        return TooLargeError(f"request body has more than {VALUES_MAX} JSON values")
+
+    def check_limits(self, request: HttpRequest, size: int, values: int) -> TooLargeError | None:
         """The error for a message of an open body that is larger than a complete body may be."""
         size_max = self._server.limits.http_body_bytes_max
         if size <= size_max:
-            return None
+            return self._check_values(request, values)
         self._server.limit_log.exceeded(Limit.HTTP_SIZE, size_max, request.peer_address)
         return TooLargeError(f"a request in the body is larger than {size_max} bytes")
 
@@ -162,14 +167,9 @@ def takes_open_body(request: HttpRequest) -> bool:
     return route is not None and route.has_many_requests and request.method == "POST" and not request.asks_for_websocket
 
 
-def _count_values(body: bytes) -> int:
-    """About the number of JSON values in a body. Commas and brackets within strings count, too; base64 has none."""
-    return len(body) - len(body.translate(None, b",[{"))
-
-
 def _read_plain(body: bytes, route: Route) -> list[bytes]:
     """The encoded request of a plain body with few values; empty for any other body."""
-    message = read_plain(body, route.request) if _count_values(body) <= _PLAIN_VALUES_MAX else None
+    message = read_plain(body, route.request) if count_values(body) <= _PLAIN_VALUES_MAX else None
     return [] if message is None else [message]
 
 

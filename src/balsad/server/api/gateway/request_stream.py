@@ -29,9 +29,16 @@ _PIECE_BYTES: Final = 16 << 10
 """Bytes that are read in one iteration of the event loop. Each request counts as its size plus the overhead."""
 _REQUEST_OVERHEAD: Final = 512
 _NOT_SPACE: Final = re.compile(rb"[^ \t\r\n]")
-_STRUCTURE: Final = re.compile(rb'["{}\[\]]')
-_STRING_END: Final = re.compile(rb'["\\]')
+_CHARACTERS: Final = rb'[^"\\]*(?:\\.[^"\\]*)*'
+_UNTIL_STRING_END: Final = re.compile(_CHARACTERS, re.DOTALL)
+_UNTIL_BRACKET: Final = re.compile(rb'[^"{}\[\]]*(?:"%b"[^"{}\[\]]*)*' % _CHARACTERS, re.DOTALL)
+"""Skips whole strings, so that the loop in Python runs only for brackets, whose number is limited."""
 _NULL: Final = b"null"
+
+
+def count_values(text: bytes | bytearray) -> int:
+    """About the number of JSON values in a text. Commas and brackets within strings count, too; base64 has none."""
+    return len(text) - len(text.translate(None, b",[{"))
 
 
 class ValueSearch:
@@ -39,6 +46,8 @@ class ValueSearch:
 
     def __init__(self) -> None:
         self.position = 0
+        self.values = 0
+        """In the pieces that did not have the end."""
         self._depth = 0
         self._is_in_string = False
 
@@ -49,18 +58,24 @@ class ValueSearch:
         """
         if not self.position and not text.startswith(b"{"):
             return len(_NULL) if text.startswith(_NULL) else min(len(text), _PIECE_BYTES)
-        stop = min(len(text), self.position + _PIECE_BYTES)
-        while match := (_STRING_END if self._is_in_string else _STRUCTURE).search(text, self.position, stop):
-            self.position = match.end()
-            if match[0] == b"\\":
+        start, stop = self.position, min(len(text), self.position + _PIECE_BYTES)
+        while self.position < stop:
+            skipped = (_UNTIL_STRING_END if self._is_in_string else _UNTIL_BRACKET).match(text, self.position, stop)
+            assert skipped is not None, "both patterns match the empty text"
+            self.position = skipped.end()
+            if self.position == stop:
+                break
+            byte = text[self.position]
+            self.position += 1
+            if byte in b"\\":  # the piece ends within an escape
                 self.position += 1
-            elif match[0] == b'"':
+            elif byte in b'"':
                 self._is_in_string = not self._is_in_string
             else:
-                self._depth += 1 if match[0] in b"{[" else -1
+                self._depth += 1 if byte in b"{[" else -1
                 if not 0 < self._depth <= DEPTH_MAX:
                     return self.position
-        self.position = max(self.position, stop)
+        self.values += count_values(text[start:stop])
         return 0
 
 
@@ -106,8 +121,11 @@ class RequestStream:
         if not search.position:
             start = _NOT_SPACE.search(body.data)
             body.consume(len(body.data) if start is None else start.start())
+        if len(body.data) < len(_NULL) and _NULL.startswith(body.data) and not body.is_complete:
+            body.wait(self._read_later)
+            return
         size = search.advance(body.data)
-        if error := self._gateway.check_size(self._request, size or search.position):
+        if error := self._gateway.check_limits(self._request, size or search.position, search.values):
             self._refuse(error)
         elif size:
             self._parse(size)
