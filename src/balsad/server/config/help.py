@@ -1,8 +1,8 @@
 # ruff: noqa: E501
 """Output of `etcd --help`: usage on stderr, flags on stdout. This text defines which flags the server accepts.
 
-Both begin as etcd 3.5.1 prints them, word for word, as scripts read it. The later flags of etcd, under both of their
-names, and balsad's own follow.
+Both begin as etcd 3.5.1 prints them, word for word but for the default of --enable-v2, as scripts read it. The later
+flags of etcd, under both of their names, and balsad's own follow.
 
 Source: etcd server/etcdmain/help.go of 3.5.1, and names and defaults of 3.5.36, 3.6 and 3.7.
 """
@@ -113,7 +113,7 @@ Clustering:
     Auto compaction retention length. 0 means disable auto compaction.
   --auto-compaction-mode 'periodic'
     Interpret 'auto-compaction-retention' one of: periodic|revision. 'periodic' for duration based retention, defaulting to hours if no time unit is provided (e.g. '5m'). 'revision' for revision number based retention.
-  --enable-v2 'false'
+  --enable-v2 'true'
     Accept etcd V2 client requests. Deprecated and to be decommissioned in v3.6.
   --v2-deprecation 'not-yet'
     Phase of v2store deprecation. Allows to opt-in for higher compatibility mode.

@@ -82,7 +82,6 @@ def test_help_shows_the_defaults() -> None:
         "quota-backend-bytes",  # 0 stands for 2 GiB
         "backend-batch-interval",  # likewise 100 ms
         "backend-batch-limit",  # likewise 10,000
-        "enable-v2",  # see ServerConfig
         "max-concurrent-streams",  # tells a name of Go's
     }
     stanzas = re.findall(r"(?m)^  --(\S+) (.+)$", FLAGS_HELP)
@@ -109,6 +108,7 @@ def test_no_flag_of_etcd_is_unknown() -> None:
 def test_the_help_lists_what_the_newest_releases_list(line: str) -> None:
     """Names and defaults; level-dependent defaults are listed under --etcd-level, and 3.6 omits one flag."""
     follow = ("snapshot-count", "discovery-fallback", "v2-deprecation", "experimental-compaction-sleep-interval")
+    follow += ("enable-v2",)  # it is on by default
 
     def listed(text: str) -> set[tuple[str, ...]]:
         stanzas = [line.split(maxsplit=1) for line in text.splitlines() if line.startswith("  --")]

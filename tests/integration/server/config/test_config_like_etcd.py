@@ -234,7 +234,7 @@ def test_the_help_begins_as_etcds(arguments: list[str], capfd: pytest.CaptureFix
 
     ours = capfd.readouterr()
     assert ours.err == real.stderr
-    assert ours.out.startswith(flags)
+    assert ours.out.startswith(flags.replace("--enable-v2 'false'", "--enable-v2 'true'"))
     assert ours.out.endswith(caution + "\n\n")
 
 
