@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine
 from functools import update_wrapper
 from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, Self, TypeVar
 
-from balsad.client.closing import ClosingIterator
+from balsad.client.closing import ClosingAsyncIterator, ClosingIterator
 
 if TYPE_CHECKING:
     from balsad.client.blocking import Runner
@@ -77,10 +77,13 @@ def advancing(method: Callable[[Any], Coroutine[Any, Any, T]]) -> Callable[[Any]
 def iterating(
     method: Callable[Concatenate[Any, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Any, P], ClosingIterator[T]]:
-    """A method that returns an iterator in place of an asynchronous one."""
+    """A method that returns an iterator in place of an asynchronous one. A watch has begun when it returns."""
 
     def call(self: Part[Any], /, *args: P.args, **options: P.kwargs) -> ClosingIterator[T]:
-        return ClosingIterator(self._runner.iterate(self._runner.call(method, self._inner, *args, **options)))
+        source = self._runner.call(method, self._inner, *args, **options)
+        if isinstance(source, ClosingAsyncIterator):
+            self._runner.run(source.__aenter__())
+        return ClosingIterator(self._runner.iterate(source))
 
     signature = inspect.signature(method)
     returns = signature.return_annotation.replace("AsyncIterator", "Iterator")

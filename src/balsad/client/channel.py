@@ -1,9 +1,7 @@
 """Routes calls over several endpoints: connection choice, retries and auth tokens.
 
-Unary calls and streams wait until some endpoint is ready, or they time out. Endpoints are used round-robin. A call that
-certainly never reached a server is sent again; a call that changes nothing, or may be repeated, is sent again when the
-server was not available; one that a learner refused goes to the next endpoint;
-a refused token is renewed.
+Unary calls and streams wait until some endpoint is ready, or they time out. Endpoints are used round-robin. `resending`
+has the rules for sending a call again.
 
 Source: etcd client/v3 retry_interceptor.go, retry.go; grpc-go's round robin.
 """
@@ -23,7 +21,6 @@ from balsad.client.grpc_status import (
     INTERNAL,
     OK,
     RESOURCE_EXHAUSTED,
-    UNAVAILABLE,
     Status,
     timeout_text,
 )
@@ -31,11 +28,22 @@ from balsad.client.header_blocks import Metadata
 from balsad.client.link import BACKOFF_MAX_S, Link
 from balsad.client.loops import sleep, wake
 from balsad.client.overdue import Overdue
+from balsad.client.resending import (
+    BAD_TOKEN,
+    LOCAL_SERVICES,
+    NO_LEADER,
+    NO_USER,
+    OLD_USERS,
+    Attempts,
+    LeaderWait,
+    may_resend,
+)
 from balsad.client.rpc_stream import RpcStream, at_deadline, error_of_status
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from balsad.client.errors import CallTimeoutError
     from balsad.client.loop_protocols import Handle, Loop
     from balsad.client.namespace import Namespace
     from balsad.client.socket_protocol import Wire
@@ -45,21 +53,16 @@ if TYPE_CHECKING:
 API_VERSION: Final = "3.5"
 _RETRY_WAIT_S: Final = 0.025
 _RETRY_JITTER: Final = 0.10
-_BAD_TOKEN: Final = "etcdserver: invalid auth token"
-_OLD_USERS: Final = "etcdserver: revision of auth store is old"
-"""Users or roles changed between checking the request and applying it; the request had no effect."""
-_NO_USER: Final = "etcdserver: user name is empty"
 _LOGINS_MAX: Final = 20
 _TOKEN_SPREADS_S: Final = 0.5
 """Time for a new token to reach all members. Renewing it sooner would always produce a token that is too new."""
-_LEARNER: Final = "etcdserver: rpc not supported for learner"
 _AUTHENTICATE: Final = "/etcdserverpb.Auth/Authenticate"
 _FOREVER: Final = float("inf")
 _TIMEOUT_S_MAX: Final = 1e9
 """The longest timeout that is sent to a server, about 30 years."""
 _OUTAGE_WARNING_S: Final = 5.0
 _METADATA: Final = (("client-api-version", API_VERSION),)
-_REQUIRE_LEADER: Final = (("hasleader", "true"),)
+_LEADER_METADATA: Final = (*_METADATA, ("hasleader", "true"))
 
 
 class LoginHistory:
@@ -75,22 +78,13 @@ class LoginHistory:
         self.has_timed_out = False
 
 
-class _Attempts:
-    """Counts of the earlier attempts of one call."""
-
-    __slots__ = ("failed", "heard", "logins")
-
-    def __init__(self) -> None:
-        self.failed = 0
-        self.heard = 0
-        self.logins = 0
-
-
 class Channel:
     """Connections to all endpoints, and the calls on them. Deadlines are times of the loop's clock."""
 
     attempts_max = 100
     """For a request that may be repeated."""
+    holds_writes = True
+    """While a member has no leader, writes wait here instead of in the member."""
     namespace: Namespace | None = None
     """Applied by the services that use this channel: keys, watches and leases."""
 
@@ -138,6 +132,7 @@ class Channel:
         self._keepalive_time_s = keepalive_time_s
         self._keepalive_timeout_s = keepalive_timeout_s
         self._overdue = Overdue(loop)
+        self._leader_wait = LeaderWait(loop)
         # Replaced by a new list when the endpoints change.
         self.links: list[Link] = [self._make_link(text) for text in endpoints]
         self._link_index = -1
@@ -197,6 +192,7 @@ class Channel:
         for link in self.links:
             link.disown()
         self.loop, self._overdue, self._waiters = loop, Overdue(loop), deque()
+        self._leader_wait = LeaderWait(loop)
         self._outage_timer, self._outage_logged, self._started = None, False, False
         self.links = [self._make_link(text) for text in self.endpoints]
 
@@ -219,6 +215,7 @@ class Channel:
         for link in self.links:
             link.close()
         self._wake_waiters()
+        self._leader_wait.release_all()
 
     def deadline(self, timeout: float | None) -> float | None:
         """The deadline of a unary call; without `timeout`, the client's default applies."""
@@ -258,11 +255,11 @@ class Channel:
             raise self._refusal(status, path, None)
         if self.lacks_token and not self.token and self.authenticate is not None and path != _AUTHENTICATE:
             await self._log_in(deadline)
-        attempts: _Attempts | None = None
+        waits_for_leader = not (repeatable or require_leader or path.startswith(LOCAL_SERVICES)) and self.holds_writes
+        attempts: Attempts | None = None
         while True:
             wire = self.ready_wire() or await self._pick(deadline)
-            is_plain = deadline is None and not require_leader and not self.token
-            metadata = _METADATA if is_plain else self._metadata(deadline, require_leader)
+            metadata = self._metadata(deadline, require_leader or waits_for_leader)
             connection = wire.connection
             reply = connection.ask(path, metadata, data)
             if not wire.flush_due:
@@ -281,6 +278,8 @@ class Channel:
                     self._overdue.forget(reply)
             response, ended = reply.answer, reply.status
             assert ended is not None, "a task resumes when its reply has ended"
+            if attempts is not None and attempts.leaderless and ended.text != NO_LEADER:
+                self._leader_wait.release_all()
             if ended.code == OK and response is not None:
                 if not self.answer_bytes_max or len(response) <= self.answer_bytes_max:
                     return decode(kind, response)
@@ -289,8 +288,8 @@ class Channel:
                 wire.flush_soon()
                 if deadline is not None and connection.bytes_received == seen:
                     wire.doubt()
-            attempts = attempts or _Attempts()
-            await self._consider(attempts, reply, wire, path, deadline, repeatable)
+            attempts = attempts or Attempts()
+            await self._consider(attempts, reply, wire, path, deadline, repeatable, waits_for_leader)
 
     async def stream(
         self,
@@ -315,12 +314,13 @@ class Channel:
 
     async def _consider(
         self,
-        attempts: _Attempts,
+        attempts: Attempts,
         reply: Reply,
         wire: Wire,
         path: str,
         deadline: float | None,
         repeatable: bool,
+        waits_for_leader: bool,
     ) -> None:
         """Return when it is time to retry; otherwise raise the call's error."""
         assert reply.status is not None
@@ -329,30 +329,36 @@ class Channel:
             if response is None:
                 raise error_of_status(Status(INTERNAL, "the server ended the call without a response"))
             status = too_large("received", len(response), self.answer_bytes_max)
-        if not status.unprocessed and self.on_failure is not None:
-            self.on_failure(attempts.heard, status, wire.endpoint)
-            attempts.heard += 1
-        # Before the deadline, this status comes from the server: it found no leader and did nothing.
-        was_refused = status.code == DEADLINE_EXCEEDED and (deadline is None or self.loop.time() < deadline)
-        if status.code == DEADLINE_EXCEEDED and status.text == DEADLINE_TEXT and not was_refused:
-            raise self._no_response_error(path, wire)
+        if waits_for_leader and status.text == NO_LEADER:
+            attempts.leaderless += 1
+            if attempts.leaderless >= len(self.links):  # until then, the next endpoint may have one
+                await self._leader_wait.wait(deadline)
+            if deadline is not None and self.loop.time() >= deadline:
+                self._report(attempts, Status(DEADLINE_EXCEEDED, DEADLINE_TEXT), wire)
+                raise self._expired(f"{wire.endpoint} has no leader; nothing was written", was_sent=False)
+            return
         if status.unprocessed:
             return
-        if status.text in (_BAD_TOKEN, _OLD_USERS, _NO_USER) and path != _AUTHENTICATE:
+        self._report(attempts, status, wire)
+        if status.text in (BAD_TOKEN, OLD_USERS, NO_USER) and path != _AUTHENTICATE:
             if await self._log_in_again(attempts, status, deadline):
                 return
         attempts.failed += 1
-        # A learner rejected the request without effect, and another endpoint may be a voter.
-        may_repeat = len(self.links) > 1 if status.text == _LEARNER else repeatable and status.code == UNAVAILABLE
-        may_repeat = may_repeat or was_refused
-        if not may_repeat or attempts.failed >= self.attempts_max:
+        is_late = status.code == DEADLINE_EXCEEDED and deadline is not None and self.loop.time() >= deadline
+        is_final = is_late or attempts.failed >= self.attempts_max
+        if is_final or not may_resend(status, repeatable=repeatable, endpoint_count=len(self.links)):
             raise self._refusal(status, path, wire)
         if attempts.failed % (len(self.links) // 2 + 1) == 0:
             await self._pause(_RETRY_WAIT_S * (1 + _RETRY_JITTER * (2 * self._random() - 1)), deadline, status)
 
-    async def _log_in_again(self, attempts: _Attempts, status: Status, deadline: float | None) -> bool:
+    def _report(self, attempts: Attempts, status: Status, wire: Wire) -> None:
+        if self.on_failure is not None:
+            self.on_failure(attempts.heard, status, wire.endpoint)
+            attempts.heard += 1
+
+    async def _log_in_again(self, attempts: Attempts, status: Status, deadline: float | None) -> bool:
         """Whether the call may succeed with a new token or, with certificate authentication, on a plain retry."""
-        if self.authenticate is None and (self.token or status.text != _OLD_USERS):
+        if self.authenticate is None and (self.token or status.text != OLD_USERS):
             return False
         if attempts.logins >= _LOGINS_MAX:
             return False
@@ -360,7 +366,7 @@ class Channel:
             # Users are changing constantly, or this member does not yet know the token that another member issued.
             await self._pause(_RETRY_WAIT_S, deadline, status)
         attempts.logins += 1
-        is_new = status.text == _BAD_TOKEN and self.loop.time() - self.token_at < _TOKEN_SPREADS_S
+        is_new = status.text == BAD_TOKEN and self.loop.time() - self.token_at < _TOKEN_SPREADS_S
         if self.authenticate is not None and not is_new:
             await self._log_in(deadline)
         return True
@@ -380,9 +386,7 @@ class Channel:
             self._wake_waiters()
 
     def _metadata(self, deadline: float | None, require_leader: bool) -> tuple[tuple[str, str], ...]:
-        metadata: Metadata = _METADATA
-        if require_leader:
-            metadata += _REQUIRE_LEADER
+        metadata: Metadata = _LEADER_METADATA if require_leader else _METADATA
         if self.token:
             metadata += (("token", self.token),)
         if deadline is not None:
@@ -479,7 +483,7 @@ class Channel:
             if not patient and self.is_resting:
                 return None
             if deadline is not None and self.loop.time() >= deadline:
-                raise self._timeout()
+                raise self.timeout_error()
             await self._wait_for_change(deadline)
 
     async def _wait_for_change(self, deadline: float | None) -> None:
@@ -542,12 +546,15 @@ class Channel:
             seconds = min(seconds, max(0.0, deadline - self.loop.time()))
         await sleep(self.loop, seconds)
         if deadline is not None and self.loop.time() >= deadline:
-            raise self._timeout(f"retried until the timeout: {status.text}")
+            raise self.timeout_error(f"retried until the timeout: {status.text}")
 
     def _refusal(self, status: Status, path: str, wire: Wire | None) -> RequestError:
         """The error for a status; for a lost connection it names the endpoint and the reason."""
         from balsad.client.errors import RpcError, words_of
 
+        if status.code == DEADLINE_EXCEEDED and status.text == DEADLINE_TEXT and wire is not None:
+            reason = f"{wire.endpoint} did not respond to {path.rpartition('/')[2]} in time"
+            return self._expired(reason, was_sent=True)
         error = error_of_status(status)
         if self.explains and wire is not None:
             if isinstance(error, RpcError) and wire.connection.closed:
@@ -556,22 +563,18 @@ class Channel:
             error.add_note(f"{path} at {wire.endpoint}")
         return error
 
-    def _no_response_error(self, path: str, wire: Wire | None) -> RequestError:
+    def _expired(self, reason: str, *, was_sent: bool) -> CallTimeoutError:
         from balsad.client.errors import CallTimeoutError
 
         error = CallTimeoutError()
-        error.was_sent = True
-        if self.explains and wire is not None:
-            error.reason = f"{wire.endpoint} did not respond to {path.rpartition('/')[2]} in time"
+        error.was_sent = was_sent
+        if self.explains:
+            error.reason = reason
         return error
 
-    def _timeout(self, reason: str = "") -> RequestError:
-        from balsad.client.errors import CallTimeoutError
-
-        error = CallTimeoutError()
-        error.was_sent = bool(reason)
-        if self.explains:
-            error.reason = reason or f"no connection to {self._why_unreachable()}"
+    def timeout_error(self, reason: str = "") -> RequestError:
+        """The error for a call that timed out between two attempts; without a `reason`, for lack of a connection."""
+        error = self._expired(reason or f"no connection to {self._why_unreachable()}", was_sent=bool(reason))
         broken = next((link for link in self.links if link.error is not None), None)
         if broken is not None:
             error.__cause__, error.endpoint = broken.error, broken.endpoint.text

@@ -15,7 +15,8 @@ from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, Self, TypeVar, cast
 
 from balsad.client.channel import Channel
-from balsad.client.kv import KV, Key, compare, prefix_end, put_request, to_bytes, warn_caller
+from balsad.client.endpoints import Endpoint
+from balsad.client.kv import KV, Key, compare, prefix_end, put_request, to_bytes
 from balsad.errors import RequestError
 
 if TYPE_CHECKING:
@@ -61,9 +62,10 @@ class Client:
     Calls raise the exceptions of `balsad.errors` and `balsad.client.errors`, all subclasses of RequestError.
 
     endpoints: `host:port`, `http://...`, `https://...`, `unix:///...`; used round-robin.
-    tls: a context of `balsad.client.tls.client_context`; endpoints without a scheme then use TLS.
+    tls: a context of `balsad.client.tls.client_context`; endpoints without a scheme then use TLS, and an
+        `http://` endpoint raises ValueError.
     timeout: seconds for each call that is given no timeout of its own, then CallTimeoutError; `float("inf")` for a call
-        waits indefinitely. It does not apply to watches, keep-alives, `snapshot` and `get_stream`.
+        waits indefinitely. It applies to the start of a watch, and not to keep-alives, `snapshot` and `get_stream`.
     user, password: used to fetch a token before the first call, and again when it is refused.
     dial_timeout_s: how long fetching that token may take.
     keepalive_time_s: how often a silent server is pinged while calls or watches are waiting (0:
@@ -87,6 +89,7 @@ class Client:
         keepalive_timeout_s: float = 6.0,
         loop: Loop | None = None,
         either_mode: bool = False,
+        allows_plain: bool = False,
         server_name: str = "",
         timeout: float | None = None,
         namespace: Key = b"",
@@ -97,6 +100,7 @@ class Client:
 
         loop: an event loop other than the running asyncio loop (`balsad.client.loops`).
         either_mode: an endpoint of this machine without a scheme is tried with and without TLS.
+        allows_plain: an `http://` endpoint ignores `tls`, as in etcd's own tools.
         channel: an existing channel to use instead of creating one for the endpoints.
         random: numbers in [0, 1), used as jitter for connection attempts.
         """
@@ -104,6 +108,9 @@ class Client:
             raise ValueError("etcdclient: no available endpoints")
         if isinstance(endpoints, str):
             endpoints = endpoints.split(",")  # a str is also a sequence: each letter would be taken for a host
+        self._requires_tls = tls is not None and not allows_plain
+        if plain := [text for text in endpoints if not self._may_use(text)]:
+            raise ValueError(f"TLS is configured, but {plain[0]} is not encrypted: use https://")
         if loop is None:
             import asyncio
 
@@ -141,6 +148,9 @@ class Client:
         if user and password:
             self.channel.authenticate = self._authenticate
             self.channel.lacks_token = True
+
+    def _may_use(self, endpoint: str) -> bool:
+        return not (self._requires_tls and Endpoint(endpoint).secure is False)
 
     @classmethod
     def from_env(cls, **options: Any) -> Self:
@@ -238,11 +248,11 @@ class Client:
         return response.token
 
     async def sync(self, *, timeout: float | None = None) -> None:
-        """Use the client URLs of all started voters as endpoints."""
+        """Use the client URLs of all started voters as endpoints; with `tls`, only the encrypted ones."""
         members = (await self.cluster.members(timeout=timeout)).members
         # A learner refuses most calls.
         endpoints = [url for member in members if member.name and not member.isLearner for url in member.clientURLs]
-        if endpoints:
+        if endpoints := [url for url in endpoints if self._may_use(url)]:
             self.channel.set_endpoints(endpoints)
 
     def only(self, endpoint: str, *more: str) -> Client:
@@ -257,6 +267,7 @@ class Client:
             keepalive_timeout_s=self._keepalive[1],
             loop=self.loop,
             either_mode=self._either_mode,
+            allows_plain=not self._requires_tls,
             server_name=self._server_name,
             random=self._random,
         )
@@ -311,9 +322,12 @@ class Client:
         return done.succeeded
 
     async def _lease_for(self, ttl: int | None, timeout: float | None) -> int:
-        if ttl == 0:
-            warn_caller("ttl=0 makes a key that never expires: pass ttl=None for that, or at least 1")
-        return (await self.lease.grant(ttl, timeout=timeout)).ID if ttl else 0
+        if ttl is None:
+            return 0
+        if ttl <= 0:
+            raise ValueError(f"ttl must be at least 1, not {ttl}: pass ttl=None for a key that never expires")
+        # Only the lease of the last attempt gets the key.
+        return (await self.lease.grant(ttl, timeout=timeout, retry=True)).ID
 
     async def replace(self, key: Key, old: Key, new: Key, *, timeout: float | None = None) -> bool:
         """Set a key if its value is `old`. Returns whether it was set."""

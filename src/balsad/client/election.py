@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 from typing import TYPE_CHECKING, Final
 
+from balsad.client.closing import ClosingAsyncIterator
 from balsad.client.errors import ClientClosedError, ClusterReplacedError
 from balsad.client.kv import Key, compare, delete_request, put_request, to_bytes
 from balsad.client.lock_queue import QueueEntry, is_queued, oldest
 from balsad.client.loops import sleep
 from balsad.client.messages import Compare, Event, KeyValue, RangeResponse, ResponseHeader
-from balsad.errors import CompactedError, NoLeaderError, UnknownError
+from balsad.client.watch import wait_readable
+from balsad.errors import CompactedError, FutureRevError, NoLeaderError, UnknownError
 
 if TYPE_CHECKING:
     from balsad.client.client import Client
@@ -108,35 +110,48 @@ class Election:
         kvs = (await oldest(self._session.client, self._prefix)).kvs
         return kvs[0] if kvs else None
 
-    def observe(self) -> AsyncIterator[RangeResponse]:
+    def observe(self) -> ClosingAsyncIterator[RangeResponse]:
         """Every leader, and every value a leader proclaims, from the present one on."""
-        return observe(self._session.client, self._prefix[:-1])
+        client = self._session.client
+        prefetched: list[RangeResponse] = []
+
+        async def begin() -> None:
+            if await wait_readable(client.kv, self._prefix):
+                prefetched.append(await oldest(client, self._prefix, timeout=float("inf")))
+
+        return ClosingAsyncIterator(observe(client, self._prefix[:-1], prefetched), begin)
 
 
-async def observe(client: Client, name: Key) -> AsyncIterator[RangeResponse]:
-    """Every leader of the election `name`, and every value one proclaims, from the present one on."""
+async def observe(
+    client: Client, name: Key, prefetched: list[RangeResponse] | None = None
+) -> AsyncGenerator[RangeResponse, None]:
+    """Every leader of the election `name`, and every value one proclaims, from the present or `prefetched` one on."""
     prefix = to_bytes(name) + b"/"
     seen = b"", 0
+    resigned_at = 0
     while True:
-        response = await oldest(client, prefix, timeout=float("inf"))
-        if response.kvs:
-            header, leader = response.header, response.kvs[0]
-        else:
-            header, leader = await _first_put(client, prefix, response.header.revision)
+        revision, resigned_at = resigned_at, 0
+        try:
+            response = prefetched.pop() if prefetched else await _oldest_at(client, prefix, revision)
+            if response.kvs:
+                header, leader = response.header, response.kvs[0]
+            else:
+                header, leader = await _first_put(client, prefix, response.header.revision)
+        except (ClusterReplacedError, CompactedError, FutureRevError):
+            continue
         if (leader.key, leader.mod_revision) != seen:
             seen = leader.key, leader.mod_revision
             yield RangeResponse(header=header, kvs=[leader])
         watcher = client.watch.watch(leader.key, revision=header.revision + 1)
         try:
             async for update in watcher:
-                gone = False
                 for event in update.events:
                     if event.type == Event.DELETE:
-                        gone = True
+                        resigned_at = event.kv.mod_revision
                         break
                     seen = event.kv.key, event.kv.mod_revision
                     yield RangeResponse(header=update.header, kvs=[event.kv], more=response.more, count=response.count)
-                if gone:
+                if resigned_at:
                     break
         except (ClusterReplacedError, CompactedError, NoLeaderError):
             await sleep(client.loop, _PAUSE_S)
@@ -144,8 +159,15 @@ async def observe(client: Client, name: Key) -> AsyncIterator[RangeResponse]:
             watcher.cancel()
 
 
+async def _oldest_at(client: Client, prefix: bytes, revision: int) -> RangeResponse:
+    """The leader at a revision (0: now). The present one may have succeeded others that led only briefly."""
+    response = await oldest(client, prefix, revision=revision, timeout=float("inf"))
+    response.header.revision = revision or response.header.revision
+    return response
+
+
 async def _first_put(client: Client, prefix: bytes, revision: int) -> tuple[ResponseHeader, KeyValue]:
-    watcher = client.watch.watch(prefix, prefix=True, revision=revision, require_leader=False)
+    watcher = client.watch.watch(prefix, prefix=True, revision=revision + 1, require_leader=False)
     try:
         async for update in watcher:
             for event in update.events:

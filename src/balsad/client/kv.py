@@ -8,7 +8,6 @@ Source: etcd client/v3 op.go, kv.go.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from typing import TYPE_CHECKING, Final, TypeVar, overload
 
@@ -48,25 +47,12 @@ OPEN_END: Final = b"\0"
 """As a range end: everything from the key on."""
 
 
-def warn_caller(text: str) -> None:
-    """Warn of an argument that is accepted but probably a mistake, at the first caller outside this package."""
-    import warnings
-
-    level, frame = 1, sys._getframe()
-    while frame.f_back is not None and frame.f_globals.get("__name__", "").startswith("balsad."):
-        level, frame = level + 1, frame.f_back
-    warnings.warn(f"balsad.client: {text}", RuntimeWarning, stacklevel=level)
-
-
 def to_bytes(text: Key) -> bytes:
-    """Bytes as they are, a str as UTF-8. Raises TypeError for anything else: 0 or [] would be stored as nothing."""
+    """Bytes as they are, a str as UTF-8. Raises TypeError for anything else: None as a prefix would be all keys."""
     if type(text) is bytes:
         return text
     if isinstance(text, str):
         return text.encode("utf-8", "surrogateescape")
-    if text is None:
-        warn_caller("None is taken as an empty key or value, and as a prefix it matches all keys: pass b'' instead")
-        return b""
     try:
         return bytes(memoryview(text))
     except TypeError:
@@ -172,9 +158,6 @@ def delete_request(
     key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False, prev_kv: bool = False
 ) -> DeleteRangeRequest:
     """The request of `KV.delete`; also an operation of a transaction."""
-    if key is None:
-        # A missing setting would act as the empty prefix and delete all keys.
-        raise TypeError("the key or prefix to delete must be bytes or str, not None")
     first, end = key_range(key, range_end, prefix=prefix, from_key=from_key)
     return DeleteRangeRequest(key=first, range_end=end, prev_kv=prev_kv)
 
@@ -245,7 +228,7 @@ class KV:
     """`client.kv`: keys and values.
 
     Calls that change nothing are sent again when a connection is lost. A write is not, as it may have been applied: it
-    raises RpcError with status 14, unless `retry` says that it is safe to repeat.
+    raises RpcError with status 14, unless `retry` says that it is safe to repeat. Without a leader, a write waits.
     """
 
     def __init__(self, channel: Channel) -> None:
@@ -369,7 +352,7 @@ class KV:
         timeout: float | None = None,
         retry: bool = False,
     ) -> PutResponse:
-        """Set a key. Without `retry` it is resent only if the first attempt certainly never reached a server."""
+        """Set a key. Without `retry` it is sent again only if the earlier attempt provably had no effect."""
         channel = self.channel
         if not (lease or prev_kv or ignore_value or ignore_lease or channel.namespace):
             data = blob(_KEY, to_bytes(key)) + blob(_VALUE, to_bytes(value))

@@ -125,10 +125,15 @@ class Leases:
         self._task: Any = None
         self._stream: RpcStream | None = None
 
-    async def grant(self, ttl_s: int, lease_id: int = 0, *, timeout: float | None = None) -> LeaseGrantResponse:
-        """A new lease of at least `ttl_s` seconds; the server picks the id unless one is given."""
+    async def grant(
+        self, ttl_s: int, lease_id: int = 0, *, timeout: float | None = None, retry: bool = False
+    ) -> LeaseGrantResponse:
+        """A new lease of at least `ttl_s` seconds; the server picks the id unless one is given.
+
+        With `retry` it is sent again if its result is unknown, which can leave an unused lease to expire.
+        """
         return await self._channel.call(
-            "Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s, ID=lease_id), LeaseGrantResponse, timeout, repeatable=True
+            "Lease/LeaseGrant", LeaseGrantRequest(TTL=ttl_s, ID=lease_id), LeaseGrantResponse, timeout, repeatable=retry
         )
 
     async def grant_kept(self, ttl_s: int) -> KeepAlive:
@@ -138,7 +143,7 @@ class Leases:
         clock = self._channel.loop.time
         while True:
             asked_at = clock()
-            granted = await self.grant(ttl_s)
+            granted = await self.grant(ttl_s, retry=True)
             try:
                 while clock() - asked_at > granted.TTL / 3:
                     # The response took so long that much of the TTL may have passed.
@@ -148,10 +153,10 @@ class Leases:
                 continue
             return self._keep(granted.ID, asked_at + granted.TTL)
 
-    async def revoke(self, lease_id: int, *, timeout: float | None = None) -> LeaseRevokeResponse:
-        """End a lease and delete its keys. Raises LeaseNotFoundError."""
+    async def revoke(self, lease_id: int, *, timeout: float | None = None, retry: bool = False) -> LeaseRevokeResponse:
+        """End a lease and delete its keys. Raises LeaseNotFoundError, with `retry` also if an attempt had ended it."""
         response = await self._channel.call(
-            "Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease_id), LeaseRevokeResponse, timeout, repeatable=True
+            "Lease/LeaseRevoke", LeaseRevokeRequest(ID=lease_id), LeaseRevokeResponse, timeout, repeatable=retry
         )
         self._on_lost(lease_id)
         return response

@@ -308,9 +308,10 @@ def _is_own_key(prefix: bytes, kv: KeyValue) -> bool:
     return kv.lease != 0 and b"/" not in kv.key[len(prefix) :]
 
 
-async def oldest(client: Client, prefix: bytes, *, timeout: float | None = None) -> RangeResponse:
+async def oldest(client: Client, prefix: bytes, *, revision: int = 0, timeout: float | None = None) -> RangeResponse:
     """The first key in the queue, if any."""
     request = get_request(prefix, prefix=True, limit=1, sort_order=RangeRequest.ASCEND, sort_target=RangeRequest.CREATE)
+    request.revision = revision
     response = await client.kv.do(request, timeout=timeout)
     if response.kvs and not is_queued(client, prefix, response.kvs[0]):
         return await _skip_others(client, request, timeout)
@@ -325,7 +326,7 @@ async def _skip_others(client: Client, request: RangeRequest, timeout: float | N
     # Since 3.7 etcd does not return the lease without the value. Few names look like queue entries.
     names = [candidate.key for candidate in response.kvs if not candidate.key[len(request.key) :].strip(_PLACE_LETTERS)]
     for name in names:
-        candidate = await kv.get(name, timeout=timeout)
+        candidate = await kv.get(name, revision=request.revision, timeout=timeout)
         if candidate.kvs and is_queued(client, request.key, candidate.kvs[0]):
             return candidate
     response.kvs = []

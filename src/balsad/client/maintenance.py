@@ -54,34 +54,36 @@ class Maintenance:
             "Maintenance/HashKV", HashKVRequest(revision=revision), HashKVResponse, timeout, repeatable=True
         )
 
-    async def move_leader(self, target_id: int, *, timeout: float | None = None) -> MoveLeaderResponse:
+    async def move_leader(
+        self, target_id: int, *, timeout: float | None = None, retry: bool = False
+    ) -> MoveLeaderResponse:
         """Transfer leadership; the call must go to the leader. Raises NotLeaderError."""
         return await self._channel.call(
             "Maintenance/MoveLeader",
             MoveLeaderRequest(targetID=target_id),
             MoveLeaderResponse,
             timeout,
-            repeatable=True,
+            repeatable=retry,
         )
 
     async def alarms(self, *, timeout: float | None = None) -> AlarmResponse:
         """All alarms of all members."""
-        return await self._alarm(AlarmRequest(action=AlarmRequest.GET), timeout)
+        return await self._alarm(AlarmRequest(action=AlarmRequest.GET), timeout, retry=True)
 
     async def disarm(
-        self, member_id: int = 0, alarm: int = ALARM_NONE, *, timeout: float | None = None
+        self, member_id: int = 0, alarm: int = ALARM_NONE, *, timeout: float | None = None, retry: bool = False
     ) -> AlarmResponse:
         """Disarm an alarm, or all of them; the response lists those that were disarmed."""
         if member_id or alarm:
             request = AlarmRequest(action=AlarmRequest.DEACTIVATE, memberID=member_id, alarm=alarm)
-            return await self._alarm(request, timeout)
+            return await self._alarm(request, timeout, retry=retry)
         disarmed: list[AlarmMember] = []
         for active in (await self.alarms(timeout=timeout)).alarms:
-            disarmed += (await self.disarm(active.memberID, active.alarm, timeout=timeout)).alarms
+            disarmed += (await self.disarm(active.memberID, active.alarm, timeout=timeout, retry=retry)).alarms
         return AlarmResponse(alarms=disarmed)
 
-    async def _alarm(self, request: AlarmRequest, timeout: float | None) -> AlarmResponse:
-        return await self._channel.call("Maintenance/Alarm", request, AlarmResponse, timeout, repeatable=True)
+    async def _alarm(self, request: AlarmRequest, timeout: float | None, *, retry: bool) -> AlarmResponse:
+        return await self._channel.call("Maintenance/Alarm", request, AlarmResponse, timeout, repeatable=retry)
 
     async def downgrade(self, action: int, version: str, *, timeout: float | None = None) -> DowngradeResponse:
         """Validate, enable or cancel a downgrade (DowngradeRequest.VALIDATE, ENABLE, CANCEL)."""

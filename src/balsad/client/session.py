@@ -68,7 +68,7 @@ class Session:
                 return
             self._kept.stop()
         try:
-            await self.client.lease.revoke(self.lease_id, timeout=HURRY_S if was_lost else within_s)
+            await self.client.lease.revoke(self.lease_id, timeout=HURRY_S if was_lost else within_s, retry=True)
         except LeaseNotFoundError:
             was_lost = True
         except RequestError:

@@ -11,8 +11,8 @@ Any number of threads may use a client at once. Its exceptions and messages are 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing, suppress
 from functools import cached_property, wraps
 from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
 
@@ -39,6 +39,7 @@ from balsad.client.blocking_methods import (
     making,
     without_await,
 )
+from balsad.client.closing import ClosingIterator
 from balsad.client.direct import Direct
 from balsad.client.environment import client_options
 from balsad.client.errors import ClientClosedError
@@ -109,14 +110,32 @@ class Watcher(Part[_watch.Watcher]):
     __next__ = advancing(_watch.Watcher.__anext__)
 
 
+def _created_watcher(runner: Runner, inner: _watch.Watcher) -> Watcher:
+    runner.run(inner.__aenter__())
+    return Watcher(runner, inner)
+
+
+def _one_by_one(batches: Generator[list[T], None, None]) -> Generator[T, None, None]:
+    with closing(batches):
+        for batch in batches:
+            yield from batch
+
+
 class Watches(Part[_watch.Watches]):
     __doc__ = without_await(_watch.Watches)
 
-    watch = making(Watcher, _watch.Watches.watch)
+    watch = making(_created_watcher, _watch.Watches.watch)
     follow = iterating(_watch.Watches.follow)
     request_progress = in_loop(_watch.Watches.request_progress)
     close = in_loop(_watch.Watches.close)
-    __call__ = iterating(_watch.Watches.__call__)
+
+    @documented_as(_watch.Watches.__call__)
+    def __call__(
+        self, key: Key, *, prefix: bool = False, revision: int = 0, timeout: float | None = None
+    ) -> ClosingIterator[_watch.Change]:
+        reader = self._runner.call(self._inner._reader, key, prefix, revision, timeout)
+        self._runner.run(reader.begin())
+        return ClosingIterator(_one_by_one(self._runner.iterate(reader.batches())))
 
 
 class KeepAlive(Part[_lease.KeepAlive]):

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self
 
 from balsad.client.closing import ClosingAsyncIterator
 from balsad.client.continuity import Continuity
-from balsad.client.errors import ClusterReplacedError
+from balsad.client.errors import CallTimeoutError, ClusterReplacedError
 from balsad.client.kv import KV, Key, key_range
 from balsad.client.loops import sleep
 from balsad.client.messages import (
@@ -28,6 +29,10 @@ if TYPE_CHECKING:
     from balsad.client.channel import Channel
 
 _NO_LEADER_WAIT_S: Final = 0.5
+_BEGIN_S_MIN: Final = 2.0
+"""A short timeout for changes must leave time to connect."""
+_BATCH_CHANGES: Final = 1000
+"""A batch takes no further response once it has this many changes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +48,8 @@ class Change:
 class Watcher:
     """One watch: iterate over its responses.
 
-    It ends with `cancel`, at the end of its `async with` block, or when the program drops its last reference.
+    It exists on the server when its `async with` block begins. It ends with `cancel`, at the end of that block, or when
+    the program drops its last reference.
 
     The iteration raises when the server cancels the watch: CompactedError when
     the revision it needs is gone (its `compact_revision` is the oldest left),
@@ -89,13 +95,8 @@ class Watcher:
         """Wait until the server has created the watch; no later write is missed."""
         await self._state.wait_created()
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc: object) -> None:
-        self.cancel()
-
     async def __aenter__(self) -> Self:
+        await self._state.begin()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -112,6 +113,84 @@ class Watcher:
             assert self.error is not None
             raise self.error
         return response
+
+
+async def _resume(channel: Channel, canceled: Watcher) -> Watcher:
+    """Continue a watch whose member lost its leader, as another member may have one. Raises any other error."""
+    assert canceled.error is not None
+    if not isinstance(canceled.error, NoLeaderError):
+        raise canceled.error
+    await sleep(channel.loop, _NO_LEADER_WAIT_S)
+    return Watcher(canceled._state.resumed())
+
+
+async def wait_readable(kv: KV, key: bytes) -> bool:
+    """Wait within the client's timeout until the cluster serves reads, before a read that may take any time.
+
+    Returns False after any error but CallTimeoutError: the iteration raises that one.
+    """
+    try:
+        await kv.get(key, count_only=True)
+    except CallTimeoutError:
+        raise
+    except RequestError:
+        return False
+    return True
+
+
+class ChangeReader:
+    """Reads a watch as changes, across the loss of a leader. `timeout` limits each wait for a change."""
+
+    def __init__(self, channel: Channel, watcher: Watcher, timeout: float | None) -> None:
+        self._channel = channel
+        self._watcher = watcher
+        self._timeout = timeout
+
+    async def begin(self) -> None:
+        """Wait until the watch exists: within the client's timeout or, if it has none, that of the watch."""
+        channel = self._channel
+        deadline = channel.deadline(None)
+        if deadline is None and self._timeout is not None:
+            deadline = channel.stream_deadline(max(self._timeout, _BEGIN_S_MIN))
+        await self._watcher._state.begin(deadline)
+        while isinstance(self._watcher.error, NoLeaderError):
+            if deadline is not None and channel.loop.time() + _NO_LEADER_WAIT_S >= deadline:
+                raise channel.timeout_error("the watch was not created, because the cluster has no leader")
+            self._watcher = await _resume(channel, self._watcher)
+            await self._watcher._state.begin(deadline)
+
+    async def batches(self) -> AsyncGenerator[list[Change], None]:
+        """The changes that have arrived, several at once: the blocking client crosses threads for each item."""
+        channel = self._channel
+        deadline = channel.stream_deadline(self._timeout)
+        try:
+            while response := await self._watcher.next(
+                timeout=None if deadline is None else deadline - channel.loop.time()
+            ):
+                if response.canceled:
+                    self._watcher = await _resume(channel, self._watcher)
+                    continue
+                changes = _changes_in(response)
+                while len(changes) < _BATCH_CHANGES and (response := self._watcher._state.take_queued()):
+                    changes += _changes_in(response)
+                if changes:
+                    yield changes
+                    deadline = channel.stream_deadline(self._timeout)
+        finally:
+            self._watcher.cancel()
+
+    async def changes(self) -> AsyncGenerator[Change, None]:
+        async with aclosing(self.batches()) as batches:
+            async for batch in batches:
+                for change in batch:
+                    yield change
+
+
+def _changes_in(response: WatchResponse) -> list[Change]:
+    return [
+        Change(event.kv.key, event.kv.value if event.type == Event.PUT else None, event.kv.mod_revision)
+        for event in response.events
+    ]
 
 
 class Watches:
@@ -169,32 +248,15 @@ class Watches:
     ) -> ClosingAsyncIterator[Change]:
         """The changes of a key or prefix, from `revision` on (0: from now on).
 
+        The watch exists when its `async with` block begins.
         Raises CallTimeoutError after waiting `timeout` seconds for the next change, CompactedError if the changes since
         `revision` were compacted, and ClusterReplacedError if the cluster was restored or replaced.
         """
-        return ClosingAsyncIterator(self._changes(self.watch(key, prefix=prefix, revision=revision), timeout))
+        reader = self._reader(key, prefix, revision, timeout)
+        return ClosingAsyncIterator(reader.changes(), reader.begin)
 
-    async def _changes(self, watcher: Watcher, timeout: float | None) -> AsyncGenerator[Change, None]:
-        loop = self._channel.loop
-        deadline = self._channel.stream_deadline(timeout)
-        try:
-            while response := await watcher.next(timeout=None if deadline is None else deadline - loop.time()):
-                if response.canceled:
-                    watcher = await self._resume(watcher)
-                for event in response.events:
-                    kv = event.kv
-                    yield Change(kv.key, kv.value if event.type == Event.PUT else None, kv.mod_revision)
-                    deadline = self._channel.stream_deadline(timeout)
-        finally:
-            watcher.cancel()
-
-    async def _resume(self, canceled: Watcher) -> Watcher:
-        """Continue a watch whose member lost its leader, as another member may have one. Raises any other error."""
-        assert canceled.error is not None
-        if not isinstance(canceled.error, NoLeaderError):
-            raise canceled.error
-        await sleep(self._channel.loop, _NO_LEADER_WAIT_S)
-        return Watcher(canceled._state.resumed())
+    def _reader(self, key: Key, prefix: bool, revision: int, timeout: float | None) -> ChangeReader:
+        return ChangeReader(self._channel, self.watch(key, prefix=prefix, revision=revision), timeout)
 
     def follow(
         self, key: Key, range_end: Key = b"", *, prefix: bool = False, from_key: bool = False, revision: int = 0
@@ -206,15 +268,23 @@ class Watches:
         A program that stored its state passes the `revision` that it needs next, and skips the first RangeResponse.
         """
         first, end = key_range(key, range_end, prefix=prefix, from_key=from_key)
-        return ClosingAsyncIterator(self._follow(first, end, revision))
+        kv = KV(self._channel)
+        prefetched: list[RangeResponse] = []
+
+        async def begin() -> None:
+            if await wait_readable(kv, first) and not revision:
+                prefetched.append(await kv.get(first, end, timeout=float("inf")))
+
+        return ClosingAsyncIterator(self._follow(first, end, revision, prefetched), begin)
 
     async def _follow(
-        self, first: bytes, end: bytes, revision: int
+        self, first: bytes, end: bytes, revision: int, prefetched: list[RangeResponse]
     ) -> AsyncGenerator[RangeResponse | WatchResponse, None]:
+        kv = KV(self._channel)
         while True:
             continuity = Continuity(revision - 1)
             if not revision:
-                snapshot = await KV(self._channel).get(first, end, timeout=float("inf"))
+                snapshot = prefetched.pop() if prefetched else await kv.get(first, end, timeout=float("inf"))
                 continuity.record_range(snapshot)
                 revision = snapshot.header.revision + 1
                 yield snapshot
@@ -223,7 +293,7 @@ class Watches:
             try:
                 while response := await watcher.next():
                     if response.canceled:
-                        watcher = await self._resume(watcher)
+                        watcher = await _resume(self._channel, watcher)
                     else:
                         yield response
                 return

@@ -129,11 +129,36 @@ class WatchState:
         self._bytes -= size
         return response
 
-    async def wait_created(self) -> None:
-        """Wait until the server has created the watch; no later write is missed."""
-        while self.id == _NO_ID and not self._ended:
-            self._creation = self._stream._channel.loop.create_future()
-            await self._creation
+    def take_queued(self) -> WatchResponse | None:
+        """The next response, if it has arrived and does not end the watch."""
+        if not self._responses or self._responses[0][0].canceled:
+            return None
+        response, size = self._responses.popleft()
+        self._bytes -= size
+        return response
+
+    async def wait_created(self, deadline: float | None = None) -> None:
+        """Wait until the server has created or refused the watch. Raises CallTimeoutError at the deadline."""
+        channel = self._stream._channel
+        loop = channel.loop
+        while self.id == _NO_ID and not self._ended and not self._parked:
+            if deadline is not None and loop.time() >= deadline:
+                raise channel.timeout_error("no member created the watch in time" if channel.is_ready else "")
+            self._creation = creation = loop.create_future()
+            timer = None if deadline is None else loop.call_later(deadline - loop.time(), wake, creation)
+            try:
+                await creation
+            finally:
+                if timer is not None:
+                    timer.cancel()
+
+    async def begin(self, deadline: float | None = None) -> None:
+        """`wait_created`, by default within the client's timeout. If that raises, the watch is canceled."""
+        try:
+            await self.wait_created(self._stream._channel.deadline(None) if deadline is None else deadline)
+        except BaseException:
+            self.cancel()
+            raise
 
     def _wake(self) -> None:
         waiter, self._waiter = self._waiter, None

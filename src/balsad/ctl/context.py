@@ -205,6 +205,7 @@ class Context:
             keepalive_timeout_s=settings.keepalive_timeout_s,
             loop=self.loop,
             either_mode=either_mode,
+            allows_plain=True,
             server_name=settings.server_name,
         )
         client.channel.explains = False

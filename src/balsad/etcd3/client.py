@@ -243,7 +243,12 @@ class Etcd3Client:
         return response if return_response else response.deleted >= 1
 
     def delete_prefix(self, prefix: Key) -> m.DeleteRangeResponse:
-        """Delete all keys with the prefix. The response's `deleted` field is their number."""
+        """Delete all keys with the prefix. The response's `deleted` field is their number.
+
+        An empty prefix raises IndexError, as in python-etcd3.
+        """
+        if not to_bytes(prefix):
+            raise IndexError("the prefix to delete is empty, and would match all keys")
         return self._delete(delete_request(prefix, prefix=True))
 
     def _ops_to_requests(self, ops: Sequence[Any] | None) -> list[m.RequestOp]:

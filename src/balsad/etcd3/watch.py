@@ -51,19 +51,17 @@ class Watcher:
     ) -> int:
         """Returns once the server has created the watch. Raises WatchTimedOut after the client's `timeout`."""
         etcdrpc.connect(self._client, self._timeout)
-        watcher = self._client.watch.watch(
-            key,
-            range_end or b"",
-            revision=start_revision or 0,
-            progress_notify=progress_notify,
-            filters=filters or (),
-            prev_kv=prev_kv,
-            require_leader=False,  # like python-etcd3's watches, they survive a period without a leader
-        )
         try:
-            watcher.wait_created(timeout=self._timeout)
+            watcher = self._client.watch.watch(
+                key,
+                range_end or b"",
+                revision=start_revision or 0,
+                progress_notify=progress_notify,
+                filters=filters or (),
+                prev_kv=prev_kv,
+                require_leader=False,  # like python-etcd3's watches, they survive a period without a leader
+            )
         except CallTimeoutError as error:
-            watcher.cancel()
             raise exceptions.WatchTimedOut from error
         number = next(self._numbers)
         self._watches[number] = watcher

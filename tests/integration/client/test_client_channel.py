@@ -23,7 +23,7 @@ from balsad.client.messages import SnapshotResponse
 from balsad.errors import (
     AuthFailedError,
     EmptyKeyError,
-    NoLeaderError,
+    LeaderChangedError,
     NotSupportedForLearnerError,
     PermissionDeniedError,
 )
@@ -181,12 +181,12 @@ def test_reads_are_retried_and_writes_are_not(server: Server, run: Run) -> None:
         return found(b"v")(request, context)
 
     server.on["Range"] = unavailable_at_first
-    server.on["Put"] = lambda _r, context: refuse(context, grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
+    server.on["Put"] = lambda _r, context: refuse(context, grpc.StatusCode.UNAVAILABLE, "etcdserver: leader changed")
 
     async def main(loop: Any) -> None:
         async with Client([server.address], loop=loop) as client:
             assert (await client.kv.get("k", timeout=TIMEOUT_S)).count == 1
-            with pytest.raises(NoLeaderError):
+            with pytest.raises(LeaderChangedError):
                 await client.kv.put("k", timeout=TIMEOUT_S)
             assert server.calls.count("Put") == 1
             # Who says that it does no harm twice is heard.
@@ -196,6 +196,50 @@ def test_reads_are_retried_and_writes_are_not(server: Server, run: Run) -> None:
             assert server.calls.count("Put") == 4
 
     run(main)
+
+
+CHANGES: dict[str, Callable[[Client], Coroutine[Any, Any, Any]]] = {
+    "Put": lambda client: client.kv.put("k"),
+    "DeleteRange": lambda client: client.kv.delete("k"),
+    "Txn": lambda client: client.replace("k", "old", "new"),
+    "LeaseGrant": lambda client: client.lease.grant(5),
+    "LeaseRevoke": lambda client: client.lease.revoke(1),
+    "UserAdd": lambda client: client.auth.user_add("user", "password"),
+    "MemberRemove": lambda client: client.cluster.remove(1),
+    "MoveLeader": lambda client: client.maintenance.move_leader(1),
+    "Alarm": lambda client: client.maintenance.disarm(1, 1),
+}
+
+
+@pytest.mark.parametrize("code", [grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE])
+def test_a_change_with_an_unknown_result_is_sent_once(server: Server, run: Run, code: grpc.StatusCode) -> None:
+    server.on = dict.fromkeys(CHANGES, lambda _r, context: refuse(context, code, "context deadline exceeded"))
+
+    async def main(loop: Any) -> None:
+        async with Client([server.address], loop=loop, timeout=TIMEOUT_S) as client:
+            for change in CHANGES.values():
+                with pytest.raises((CallTimeoutError, RpcError)) as raised:
+                    await change(client)
+                assert getattr(raised.value, "was_sent", True)
+
+    run(main)
+    assert server.calls == list(CHANGES)
+
+
+def test_a_write_goes_to_the_member_that_has_a_leader(server: Server, run: Run) -> None:
+    isolated = Server()
+    isolated.start()
+    isolated.on["Put"] = lambda _r, context: refuse(context, grpc.StatusCode.UNAVAILABLE, "etcdserver: no leader")
+    server.on["Put"] = lambda _r, _c: rpc.PutResponse().SerializeToString()
+
+    async def main(loop: Any) -> None:
+        async with Client([isolated.address, server.address], loop=loop) as client:
+            while not isolated.calls:
+                await client.kv.put("k", timeout=TIMEOUT_S)
+
+    run(main)
+    isolated.stop()
+    assert isolated.metadata[0]["hasleader"] == "true"
 
 
 def test_what_a_learner_refuses_goes_to_a_voter(server: Server, run: Run) -> None:

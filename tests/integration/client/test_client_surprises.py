@@ -1,14 +1,15 @@
 """The blocking client with a replaced clock, extreme timeouts, a failing event loop, and doubtful arguments."""
 
 import time
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from balsad import etcd3
 from balsad.client.errors import CallTimeoutError
 from balsad.client.loops import SmallLoop
 from balsad.client.sync import Client
+from balsad.client.tls import client_context
 from balsad.errors import InternalError
 from balsad.testing import Member
 from tests.kit.waiting import wait_until
@@ -67,21 +68,36 @@ def test_cancelled_timers_do_not_pile_up():
     assert len(loop._timers) < 2000
 
 
-def test_none_and_a_ttl_of_zero_work_with_a_warning(client):
-    with pytest.warns(RuntimeWarning, match="None"):
-        client.put("empty", None)
-    with pytest.warns(RuntimeWarning, match="None"):
-        assert client.get_prefix(None)[b"empty"] == b""
-    with pytest.warns(RuntimeWarning, match="ttl=0"):
-        client.put("permanent", "1", ttl=0)
+def test_none_and_a_ttl_of_zero_are_refused(client):
+    with pytest.raises(TypeError, match="None"):
+        client.put("refused", None)
+    with pytest.raises(TypeError, match="None"):
+        client.get_prefix(None)
+    with pytest.raises(ValueError, match="ttl"):
+        client.put("refused", "1", ttl=0)
+    with pytest.raises(ValueError, match="ttl"):
+        client.put_if_absent("refused", "1", ttl=0)
 
-    assert client.kv.get("permanent").kvs[0].lease == 0
+    assert client.get("refused") is None
 
 
-def test_explicit_empty_arguments_get_no_warning(client):
-    with warnings.catch_warnings():
-        warnings.simplefilter("error", RuntimeWarning)
-        client.put("empty", b"", ttl=None)
+def test_explicit_empty_arguments_are_accepted(client):
+    client.put("empty", b"", ttl=None)
 
-        assert client.get_prefix(b"")[b"empty"] == b""
-        assert client.kv.get("empty", None).count == 1
+    assert client.get_prefix(b"")[b"empty"] == b""
+    assert client.kv.get("empty", None).count == 1
+
+
+def test_tls_with_a_plain_endpoint_is_refused(member):
+    with pytest.raises(ValueError, match=member.url):
+        Client([member.endpoint, member.url], tls=client_context())
+    with Client([member.endpoint], tls=client_context()) as client, pytest.raises(ValueError, match=member.url):
+        client.only(member.url)
+
+
+def test_etcd3_refuses_to_delete_an_empty_prefix(member, client):
+    client.put("kept", "1")
+    with etcd3.client(member.host, member.port) as old, pytest.raises(IndexError):
+        old.delete_prefix("")
+
+    assert client.get("kept") == b"1"

@@ -27,7 +27,7 @@ def member() -> Iterator[Member]:
 @pytest.fixture
 def client(member: Member) -> Iterator[etcd3.Etcd3Client]:
     with connect(member) as client:
-        client.delete_prefix("")
+        client.transaction([], [client.transactions.delete("\0", range_end="\0")])
         yield client
 
 

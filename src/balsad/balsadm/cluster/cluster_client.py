@@ -258,8 +258,8 @@ class ClusterClient(BlockingClient):
 
     async def probe_write(self, client: Client) -> None:
         """Commit a write that leaves nothing behind."""
-        lease = await client.lease.grant(_PROBE_TTL_S, timeout=self.timeout_s)
-        await client.lease.revoke(lease.ID, timeout=self.timeout_s)
+        lease = await client.lease.grant(_PROBE_TTL_S, timeout=self.timeout_s, retry=True)
+        await client.lease.revoke(lease.ID, timeout=self.timeout_s, retry=True)
 
     async def probe_request_limits(self, client: Client) -> None:
         """Send a write of an ordinary size whose condition never holds. A lease passes limits that no put does."""
@@ -309,7 +309,7 @@ class ClusterClient(BlockingClient):
         (kind,) = (number for number, name in ALARMS.items() if name == alarm)
         for id, raised in self.alarms():
             if raised == alarm and (not of or id in of):
-                self.run(self.client.maintenance.disarm(id, kind, timeout=self.timeout_s))
+                self.run(self.client.maintenance.disarm(id, kind, timeout=self.timeout_s, retry=True))
 
     def leader(self) -> MemberStatus:
         """The member that leads, as soon as one does."""

@@ -274,6 +274,7 @@ def make_client(connection: Connection, loop: Loop, console: Console) -> Client:
         keepalive_time_s=KEEPALIVE_S,
         loop=routes.routed_loop(loop, endpoints),
         either_mode=True,
+        allows_plain=True,
     )
     # Problems say it.
     client.channel.explains = False

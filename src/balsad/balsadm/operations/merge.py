@@ -110,7 +110,7 @@ class Merge(PagedSelection):
 
     async def after_writing(self) -> None:
         if self._marker is not None:
-            await self._session.client.lease.revoke(self._marker, timeout=CALL_S)
+            await self._session.client.lease.revoke(self._marker, timeout=CALL_S, retry=True)
 
     async def _grant_marker(self) -> int | None:
         """Record the merge in the cluster, if it can reproduce an entry. Returns the lease to revoke afterwards."""
@@ -118,7 +118,9 @@ class Merge(PagedSelection):
         if not self.plan.guards or self.copy_keys.revision <= planned_at:
             return None
         try:
-            lease = await self._session.client.lease.grant(MARKER_TTL_S, marker_id(planned_at), timeout=CALL_S)
+            lease = await self._session.client.lease.grant(
+                MARKER_TTL_S, marker_id(planned_at), timeout=CALL_S, retry=True
+            )
         except LeaseExistError:  # it belongs to another merge, which may still need it
             return None
         return lease.ID

@@ -182,6 +182,7 @@ async def join(config: ServerConfig, member_id: str, own: str) -> str:
         user=user,
         password=password,
         tls=_tls(config),
+        allows_plain=True,
         dial_timeout_s=config.discovery_dial_timeout_s,
         keepalive_time_s=config.discovery_keepalive_time_s,
         keepalive_timeout_s=config.discovery_keepalive_timeout_s,

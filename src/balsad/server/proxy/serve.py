@@ -50,7 +50,7 @@ async def serve(settings: Settings) -> None:
     upstream = Upstream(channel, send_bytes_max=settings.send_bytes_max, receive_bytes_max=settings.receive_bytes_max)
     proxy_client: Client | None = None
     if settings.advertise_client_url:
-        proxy_client = Client([settings.advertise_client_url], tls=settings.proxy_tls)
+        proxy_client = Client([settings.advertise_client_url], tls=settings.proxy_tls, allows_plain=True)
         _log.info("create proxy client", extra={"grpcProxyAdvertiseClientURL": settings.advertise_client_url})
     metrics = Metrics()
     metrics.methods = lambda: server.methods

@@ -98,7 +98,7 @@ class LeaseLock:
         if not await self._is_own(client):
             requested_at = time.time()
             try:
-                await client.lease.grant(ttl_s, LOCK_ID, timeout=timeout_s)
+                await client.lease.grant(ttl_s, LOCK_ID, timeout=timeout_s, retry=True)
             except LeaseExistError as error:
                 raise LockedError("cluster-locked") from error
             self._unclaimed_until = requested_at + ttl_s
@@ -107,12 +107,13 @@ class LeaseLock:
             try:
                 await client.lease.keep_alive_once(lease_id, timeout=timeout_s)
             except LeaseNotFoundError:
-                await client.lease.grant(ttl_s, lease_id, timeout=timeout_s)
+                await client.lease.grant(ttl_s, lease_id, timeout=timeout_s, retry=True)
             self._unclaimed_until = 0.0
 
     async def _release(self, client: Client) -> None:
         if await self._is_own(client):
             for lease_id in (*self._own_ids, LOCK_ID):
                 with suppress(LeaseNotFoundError):
-                    await client.lease.revoke(lease_id, timeout=self._cluster.timeout_s)
+                    # A repeated revocation of the lock could end that of its next holder.
+                    await client.lease.revoke(lease_id, timeout=self._cluster.timeout_s, retry=lease_id != LOCK_ID)
         self._unclaimed_until = 0.0

@@ -107,7 +107,9 @@ def transfer_leadership(cluster: ClusterClient, name: str, *, preferred: Sequenc
         if leader.name != name or not others:
             return True
         target = min(others, key=lambda member: member.name not in preferred)
-        cluster.at(leader.endpoint, lambda client: client.maintenance.move_leader(target.member.ID, timeout=10))
+        cluster.at(
+            leader.endpoint, lambda client: client.maintenance.move_leader(target.member.ID, timeout=10, retry=True)
+        )
         return None
 
     cluster.until("leader", attempt)

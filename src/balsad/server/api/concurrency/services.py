@@ -126,6 +126,7 @@ def _client_for(call: Call, server: RpcServer) -> Client:
     channel = _CallChannel(call, loopback, token.decode("utf-8", "surrogateescape"))
     # The member's wait for a quorum has timed out. The caller decides whether to retry.
     channel.attempts_max = 1
+    channel.holds_writes = False
     return queue_like_etcd(Client(channel=channel))
 
 
